@@ -12,7 +12,7 @@ import boto3
 from eip_arbiter.app import App, now_ms
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.dashboard.pages import Dashboard
-from eip_arbiter.health.problems import HealthChecker
+from eip_arbiter.health.checker import HealthChecker
 from eip_arbiter.ports import LambdaContext
 
 app = App(os.environ, boto3.client)

@@ -9,8 +9,8 @@ from typing import Any
 
 from eip_arbiter.dashboard.pages import Dashboard
 from eip_arbiter.decision.models import FailoverRequest, HistoryEntry, HistoryFacts, Node
+from eip_arbiter.health.checker import ClusterRecord, HealthChecker
 from eip_arbiter.health.models import CheckResult, ProbeResult, Timeline
-from eip_arbiter.health.problems import ClusterRecord, HealthChecker
 from eip_contract.report import ReasonCode
 
 from tests.support.builders import (

@@ -17,8 +17,8 @@ from eip_arbiter.arbitration.handler import ArbitrationHandler
 from eip_arbiter.arbitration.mover import DESCRIBE_RETRY_DELAY_MS
 from eip_arbiter.aws.codec import encode_state_response
 from eip_arbiter.decision.models import ELASTIC_IP, Address, ClusterState, HistoryEntry, Node
+from eip_arbiter.health.checker import ClusterRecord
 from eip_arbiter.health.models import CheckResult, ProbeResult
-from eip_arbiter.health.problems import ClusterRecord
 from eip_arbiter.ports import Association, TaggedAddresses, TagScan
 from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE

@@ -9,8 +9,8 @@ from typing import Any
 from eip_arbiter.arbitration.notifications import EVENT, HEARTBEAT, Notification
 from eip_arbiter.aws.ec2 import Ec2, Providers
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
+from eip_arbiter.health.checker import FleetReader
 from eip_arbiter.health.models import CheckResult
-from eip_arbiter.health.problems import FleetReader
 from eip_arbiter.ports import TagScan
 from eip_arbiter.reconciler.loop import Reconciler
 

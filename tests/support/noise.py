@@ -26,8 +26,8 @@ from eip_arbiter.decision.models import (
 )
 from eip_arbiter.decision.quorum_device import VoteDecision
 from eip_arbiter.decision.rules import RequestEnd
+from eip_arbiter.health.checker import ClusterRecord
 from eip_arbiter.health.models import Problem
-from eip_arbiter.health.problems import ClusterRecord
 from eip_contract.report import RequestProgress, ResourceState
 
 TEXT_FIELDS: dict[type, tuple[str, ...]] = {

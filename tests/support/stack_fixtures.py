@@ -20,7 +20,7 @@ from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.aws.routes import Ec2ClientFactory
 from eip_arbiter.config import read_settings
 from eip_arbiter.dashboard.pages import Dashboard
-from eip_arbiter.health.problems import HealthChecker
+from eip_arbiter.health.checker import HealthChecker
 
 from tests import ROOT
 from tests.support.cleanup import remove_new_resources

@@ -9,8 +9,8 @@ from __future__ import annotations
 import time
 
 import pytest
+from eip_arbiter.health.checker import HealthChecker
 from eip_arbiter.health.models import CheckResult
-from eip_arbiter.health.problems import HealthChecker
 from eip_arbiter.reconciler.alerts import update_alerts
 
 from tests.e2e.cluster import test_nginx

@@ -14,7 +14,7 @@ from eip_arbiter.api.handler import ApiHandler
 from eip_arbiter.api.requests import Dependencies
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.decision.models import Address, ClusterState, Node, Phase
-from eip_arbiter.health.problems import ClusterRecord
+from eip_arbiter.health.checker import ClusterRecord
 from eip_arbiter.ports import Ec2Error, FailureKind
 from eip_arbiter_cli import evacuation
 from eip_arbiter_cli.__main__ import main

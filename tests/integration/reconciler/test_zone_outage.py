@@ -15,8 +15,8 @@ import pytest
 from botocore.exceptions import EndpointConnectionError
 from eip_arbiter.aws.fleet_store import decode_check_result, encode_check_result
 from eip_arbiter.aws.notifier import AwsNotifier
+from eip_arbiter.health.checker import ClusterRecord
 from eip_arbiter.health.models import CheckResult
-from eip_arbiter.health.problems import ClusterRecord
 from eip_arbiter.reconciler import loop
 from eip_arbiter_cli.__main__ import main
 from eip_arbiter_cli.client import ControlPlane, ExitCode

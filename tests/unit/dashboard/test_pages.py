@@ -17,7 +17,7 @@ from eip_arbiter.dashboard.pages import (
     build_node_labels,
 )
 from eip_arbiter.decision.models import HistoryEntry, Membership
-from eip_arbiter.health.problems import ClusterRecord
+from eip_arbiter.health.checker import ClusterRecord
 from eip_arbiter.ports import StoreError
 from eip_contract.report import MissingService, ReasonCode, ResourceState
 from eip_contract.validation import NAME_PATTERN

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 from eip_arbiter.decision.models import ClusterState, FailoverRequest, Membership, Node, Phase
+from eip_arbiter.health.checker import ClusterHealth, ClusterRecord, HealthChecker
 from eip_arbiter.health.models import CheckResult, Ec2Findings
-from eip_arbiter.health.problems import ClusterHealth, ClusterRecord, HealthChecker
 from eip_arbiter.text import quote_untrusted
 from eip_contract.report import MissingService, ReasonCode, ResourceState
 from eip_contract.vote import GRANTED, Ballot, Vote

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 from eip_arbiter.arbitration.notifications import PROBLEM_OPENED, Notification
 from eip_arbiter.decision.models import FailoverRequest, Node
+from eip_arbiter.health.checker import HealthChecker
 from eip_arbiter.health.models import CheckResult
-from eip_arbiter.health.problems import HealthChecker
 from eip_arbiter.reconciler.alerts import update_alerts
 from eip_contract.report import ReasonCode
 

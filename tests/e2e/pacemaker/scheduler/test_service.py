@@ -25,8 +25,8 @@ from eip_agent.task import contain_errors
 from eip_agent.tools.break_glass import _build_pacemaker_commands, _read_followed_resources
 from eip_agent.tools.status import _find_resource_problems
 from eip_arbiter.aws.codec import _decode_report, encode_report
+from eip_arbiter.health.checker import ClusterHealth, HealthChecker
 from eip_arbiter.health.models import CheckResult
-from eip_arbiter.health.problems import ClusterHealth, HealthChecker
 from eip_arbiter.reconciler.alerts import update_alerts
 from eip_contract.report import ReasonCode, ResourceState, parse_report
 

@@ -56,7 +56,7 @@ from eip_arbiter.decision.models import (
     RequestOutcome,
     fingerprint_prefix,
 )
-from eip_arbiter.health import readiness
+from eip_arbiter.health import outages, readiness
 from eip_arbiter.health.move_warnings import list_move_warnings
 from eip_arbiter.health.problems import describe_progress
 from eip_arbiter.ports import Ec2Error, StoreError
@@ -198,7 +198,7 @@ def request_failover(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         _check_failover(move, expected_holder)
         # This check follows those of the target, so that the suggested failover would pass them.
         if payload.action == "switchover" and (
-            blocker := readiness.describe_switchover_blocker(context, move.target)
+            blocker := outages.describe_switchover_blocker(context, move.target)
         ):
             reason = f"a switchover needs a healthy active node, but {blocker}"
             raise RefusedError(reason, RefusalCode.ACTIVE_NODE_UNHEALTHY, hint="use `failover`")

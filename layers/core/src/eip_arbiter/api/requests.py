@@ -24,8 +24,8 @@ from eip_contract.validation import NAME_PATTERN, TEXT_PATTERN, format_untrusted
 
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.decision.models import Address, ClusterState, Node
+from eip_arbiter.health.checker import FleetReader, HealthChecker
 from eip_arbiter.health.models import Ec2Reader
-from eip_arbiter.health.problems import FleetReader, HealthChecker
 from eip_arbiter.ports import Committed, Conflict, Store, StoreError
 from eip_arbiter.text import quote_untrusted, sanitize
 

@@ -29,6 +29,7 @@ from eip_contract.validation import PARSE_ERRORS
 from eip_arbiter.aws.codec import HAS_OUTAGE, Changes, Codec, Key, decode_state, strip_rule_prefix
 from eip_arbiter.aws.dynamodb import Expression, Table, decode_item, translate_errors
 from eip_arbiter.decision.models import HistoryEntry, HistoryFacts
+from eip_arbiter.health.checker import ClusterRecord
 from eip_arbiter.health.models import (
     PROBLEM_KINDS,
     SEVERITIES,
@@ -39,7 +40,6 @@ from eip_arbiter.health.models import (
     Problem,
     Timeline,
 )
-from eip_arbiter.health.problems import ClusterRecord
 from eip_arbiter.ports import StoreError
 
 SILENCE_PREFIX = "silence "

@@ -28,7 +28,7 @@ from eip_arbiter.health.models import (
     Problem,
 )
 from eip_arbiter.health.move_warnings import MoveWarning, list_move_warnings
-from eip_arbiter.health.readiness import describe_switchover_blocker
+from eip_arbiter.health.outages import describe_switchover_blocker
 
 SEVERITY_CLASSES = {CRITICAL: "bad", WARNING: "warn", INFO: "dim", None: "good"}
 """The CSS color class of each severity, worst first. None means that there is no problem."""

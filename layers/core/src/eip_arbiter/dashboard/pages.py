@@ -35,6 +35,7 @@ from eip_arbiter.dashboard.components import (
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import HistoryEntry, Node
 from eip_arbiter.health import readiness
+from eip_arbiter.health.checker import ClusterHealth, FleetHealth, FleetReader, HealthChecker
 from eip_arbiter.health.models import (
     CRITICAL,
     INFO,
@@ -44,13 +45,7 @@ from eip_arbiter.health.models import (
     ProbeResult,
     Problem,
 )
-from eip_arbiter.health.problems import (
-    AddressHealth,
-    ClusterHealth,
-    FleetHealth,
-    FleetReader,
-    HealthChecker,
-)
+from eip_arbiter.health.problems import AddressHealth
 from eip_arbiter.ports import StoreError, Telemetry
 from eip_arbiter.text import (
     format_age,

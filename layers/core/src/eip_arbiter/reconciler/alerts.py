@@ -32,8 +32,8 @@ from eip_arbiter.arbitration.notifications import (
     Notification,
 )
 from eip_arbiter.decision.models import HOUR_MS, ClusterState
+from eip_arbiter.health.checker import ClusterHealth, FleetReader, HealthChecker
 from eip_arbiter.health.models import PLANNED_KINDS, SEVERITIES, AlertState, CheckResult, Problem
-from eip_arbiter.health.problems import ClusterHealth, FleetReader, HealthChecker
 from eip_arbiter.health.readiness import unreachable_reason
 from eip_arbiter.text import defang_links, format_duration, format_time
 

@@ -47,6 +47,7 @@ from eip_arbiter.decision.models import (
     list_targets,
 )
 from eip_arbiter.health import readiness
+from eip_arbiter.health.checker import ClusterHealth, ClusterRecord, HealthChecker
 from eip_arbiter.health.models import (
     CRITICAL,
     MAX_RUN_GAP_MS,
@@ -55,13 +56,8 @@ from eip_arbiter.health.models import (
     Ec2Findings,
     Ec2Reader,
 )
-from eip_arbiter.health.problems import (
-    SAME_FAULT_WINDOW_MS,
-    ClusterHealth,
-    ClusterRecord,
-    HealthChecker,
-)
-from eip_arbiter.health.readiness import DESCRIBE_LAG_MS
+from eip_arbiter.health.outages import DESCRIBE_LAG_MS
+from eip_arbiter.health.problems import SAME_FAULT_WINDOW_MS
 from eip_arbiter.ports import (
     Association,
     Ec2Error,

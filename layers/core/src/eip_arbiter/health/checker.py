@@ -1,0 +1,305 @@
+"""The health summaries of a cluster and of the fleet, which consists of all clusters.
+
+`HealthChecker` is the entry point. It derives the problems from a cluster's state and from the
+stored result of the last periodic check, which the reconciler function runs once a minute.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Protocol
+
+from eip_arbiter.decision.context import RuleContext
+from eip_arbiter.decision.models import HOUR_MS, ClusterState, HistoryEntry, Node, Policy
+from eip_arbiter.health.models import (
+    CRITICAL,
+    MAX_RUN_GAP_MS,
+    SEVERITIES,
+    STATE_BY_SEVERITY,
+    CheckResult,
+    Ec2Findings,
+    ProbeResult,
+    Problem,
+    Timeline,
+)
+from eip_arbiter.health.move_warnings import MoveWarning, list_move_warnings
+from eip_arbiter.health.problems import AddressHealth, find_problems, get_service_name
+from eip_arbiter.text import build_command, format_time, join_names, sanitize
+
+FLEET_READ_TIMEOUT_MS = 6_000
+"""The time limit for reading the fleet's clusters. The Lambda function times out soon after."""
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterHealth:
+    """The health of one cluster at one point in time.
+
+    Attributes:
+        cluster_id: The cluster ID.
+        problems: The cluster's problems, most important first.
+        addresses: The health of each floating IP that is still in use.
+        state: The cluster's state, or None if the state could not be read.
+        timeline: The timeline as of the last stored check. See `build_timeline`.
+        silenced_until_ms: When the silence of the whole cluster ends, or 0 if there is none.
+    """
+
+    cluster_id: str
+    problems: tuple[Problem, ...]
+    addresses: Sequence[AddressHealth] = ()
+    state: ClusterState | None = None
+    timeline: Timeline = Timeline()  # noqa: RUF009 - Timeline is immutable
+    silenced_until_ms: int = 0
+
+    def build_timeline(self, now_ms: int, last_run_ms: int) -> Timeline:
+        """Return the stored timeline, extended with the latest move and the current state.
+
+        If the reconciler has missed runs since `last_run_ms`, that period has no data.
+        """
+        timeline = self.timeline
+        if now_ms - last_run_ms > MAX_RUN_GAP_MS:
+            timeline = timeline.record("no_data", last_run_ms)
+        # Most failovers finish between two checks, so the move is the only trace of their outage.
+        moved_ms = max((ip.context.address.granted_at_ms for ip in self.addresses), default=0)
+        if 0 < self.timeline.at_ms < moved_ms:
+            timeline = timeline.record("moved", moved_ms).record(timeline.state, moved_ms)
+        # An outage is backdated to its start, which can be well before the check that finds it.
+        starts = (problem.since_ms for problem in self.problems if problem.kind == "down")
+        state = STATE_BY_SEVERITY[self.severity] if self.addresses else "no_data"
+        return timeline.record(state, min(starts, default=now_ms))
+
+    def get_outage_start(self, health: AddressHealth) -> int | None:
+        """Return when the outage of one of the cluster's IPs began, or None if it is not down."""
+        key = f"{self.cluster_id}/{get_service_name(health.context)}/down"
+        return next((problem.since_ms for problem in self.problems if problem.key == key), None)
+
+    def describe_role(self, node: Node) -> str:
+        """Return a node's role, such as "standby", or its roles if they differ between the IPs."""
+        return ", ".join(sorted({health.describe_role(node) for health in self.addresses}))
+
+    @property
+    def move_warnings(self) -> list[MoveWarning]:
+        """Return the risks of a switchover or a failover, which are the same for all IPs."""
+        return list_move_warnings(self.addresses[0].context) if self.addresses else []
+
+    @property
+    def severity(self) -> str | None:
+        """Return the severity of the cluster's worst problem, or None if it has no problems."""
+        severities = (problem.severity for problem in self.problems)
+        return min(severities, key=SEVERITIES.index, default=None)
+
+    @property
+    def message(self) -> str:
+        """Return the most important problem's text, or a summary if there are no problems."""
+        if self.problems:
+            return self.problems[0].full_message
+        if self.state and self.state.is_empty:
+            return f"{self.cluster_id} has left the arbiter."
+        if not self.addresses:
+            return f"{self.cluster_id} has no floating IP."
+        contexts = (health.context for health in self.addresses)
+        holders = sorted({context.node_name(context.address.holder) for context in contexts})
+        running = f"the service is running on {join_names(holders)}"
+        until_ms = self.silenced_until_ms
+        silence = f" Only DOWN alerts are sent until {format_time(until_ms)}." if until_ms else ""
+        return f"{self.cluster_id} is ok: {running}, and a failover would work.{silence}"
+
+    @property
+    def zones(self) -> set[str]:
+        """Return the Availability Zones of the verified nodes, with "" for an unknown zone."""
+        return {node.zone for node in self.state.verified_nodes.values()} if self.state else {""}
+
+    @property
+    def sort_key(self) -> tuple[bool, int, str]:
+        """Return a key that sorts the clusters with the worst problems first.
+
+        Problems that are silenced or caused by another problem do not count toward the severity. As
+        a result, planned work such as a pause sorts after unexpected problems.
+        """
+        severity_ranks = (
+            SEVERITIES.index(problem.severity)
+            for problem in self.problems
+            if not (problem.cause or problem.silenced_until_ms)
+        )
+        # The order is: clusters with problems first, then by worst severity, then by cluster ID.
+        # The default rank, for a cluster in which no problem counts, sorts after every severity.
+        return not self.problems, min(severity_ranks, default=len(SEVERITIES)), self.cluster_id
+
+
+@dataclass(frozen=True, slots=True)
+class FleetHealth:
+    """The health of all clusters.
+
+    Attributes:
+        clusters: The clusters that were checked, worst first.
+        unread_count: The number of clusters that were skipped because time ran out.
+    """
+
+    clusters: tuple[ClusterHealth, ...]
+    unread_count: int = 0
+
+    @property
+    def counts(self) -> dict[str | None, int]:
+        """Return the number of clusters per severity, worst first.
+
+        The key None counts the healthy clusters. Severities without any cluster are omitted.
+        """
+        totals = Counter(cluster.severity for cluster in self.clusters)
+        return {severity: totals[severity] for severity in (*SEVERITIES, None) if totals[severity]}
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterRecord:
+    """The result of reading one cluster from the DynamoDB table.
+
+    Attributes:
+        cluster_id: The cluster ID.
+        state: The cluster's state, or None if the state is missing or could not be read.
+        last_check: The stored result of the last periodic check of the cluster.
+        error: Why `state` is None, or "" if the state was read.
+        is_missing: True if the read succeeded, but the table has no state item for the cluster.
+    """
+
+    cluster_id: str
+    state: ClusterState | None = None
+    last_check: CheckResult = CheckResult()  # noqa: RUF009 - CheckResult is immutable
+    error: str = ""
+    is_missing: bool = False
+
+
+class FleetReader(Protocol):
+    """Read-only access to all clusters in the DynamoDB table.
+
+    Every method except `read_clusters` raises `StoreError` if a DynamoDB call fails.
+    """
+
+    def list_cluster_ids(self) -> frozenset[str]:
+        """Return the IDs of all clusters that the reconciler has recorded."""
+
+    def read_clusters(self, cluster_ids: Sequence[str]) -> Iterable[ClusterRecord]:
+        """Read the clusters in batches, and yield one record per cluster in the given order.
+
+        If a cluster cannot be read, its record contains the error, and reading continues.
+        """
+
+    def read_last_check(self, cluster_id: str) -> CheckResult:
+        """Return the stored result of the last periodic check of the cluster."""
+
+    def read_last_run(self) -> int:
+        """Return the time of the reconciler's last run, or 0 if it has never run."""
+
+    def read_probe_results(self) -> Mapping[str, ProbeResult]:
+        """Return the external probe's results by public IP.
+
+        The result is empty if no probe is deployed.
+        """
+
+    def read_history(self, cluster_id: str, limit: int, start: str = "") -> Sequence[HistoryEntry]:
+        """Return at most `limit` entries of the cluster's history, newest first.
+
+        If `start` is the `position` of an entry, the entries that are newer than it are skipped.
+        """
+
+
+@dataclass(frozen=True, slots=True)
+class HealthChecker:
+    """Evaluates the health of one cluster or of the whole fleet.
+
+    Attributes:
+        policy: The timeouts that the arbiter applies.
+        clock: A function that returns the current time in milliseconds since the epoch.
+        cli_options: The options to append to suggested CLI commands, so that the commands reach
+            this deployment of the arbiter.
+    """
+
+    policy: Policy
+    clock: Callable[[], int]
+    cli_options: str = ""
+
+    def check_fleet(self, reader: FleetReader) -> FleetHealth:
+        """Return the health of all clusters that can be read within `FLEET_READ_TIMEOUT_MS`.
+
+        Raises:
+            StoreError: The list of cluster IDs could not be read.
+        """
+        started_at_ms = self.clock()
+        cluster_ids = sorted(reader.list_cluster_ids())
+        clusters, unread_count = [], len(cluster_ids)
+        for record in reader.read_clusters(cluster_ids):
+            unread_count -= 1
+            # A removed cluster leaves an empty state behind. Such a cluster is not listed.
+            if record.state and record.state.is_empty:
+                continue
+            clusters.append(self.check_record(record))
+            if self.clock() - started_at_ms > FLEET_READ_TIMEOUT_MS:
+                break
+        clusters.sort(key=lambda cluster: cluster.sort_key)
+        return FleetHealth(tuple(clusters), unread_count)
+
+    def check_record(self, record: ClusterRecord) -> ClusterHealth:
+        """Return the health of a cluster from its record, even if the record is unusable.
+
+        A cluster that cannot be read or evaluated gets a critical problem, because its service
+        might be down.
+        """
+        cluster_id, reason = record.cluster_id, record.error
+        try:
+            if record.state:
+                return self.check_cluster(record.state, record.last_check)
+        except Exception as error:  # noqa: BLE001 - a corrupt cluster must not hide the others
+            reason = f"{type(error).__name__}: {error}"
+        message = f"The state of {cluster_id} cannot be read."
+        details = f"Reason: {sanitize(reason)}."
+        command = build_command(cluster_id, {"action": "doctor"}, self.cli_options)
+        problem = Problem(cluster_id, "", "unreadable", CRITICAL, message, details, command=command)
+        return ClusterHealth(cluster_id, (problem,))
+
+    def check_cluster(self, state: ClusterState, last_check: CheckResult) -> ClusterHealth:
+        """Return the current health of a cluster, given its state and its last periodic check."""
+        now_ms = self.clock()
+        addresses = []
+        for resource, address in sorted(state.addresses.items()):
+            context = RuleContext(state, address, self.policy, now_ms)
+            health = AddressHealth(context, last_check.ec2.get(resource, Ec2Findings()))
+            if not _is_retired(health):
+                addresses.append(health)
+        problems = find_problems(state, addresses, last_check, now_ms, self.cli_options)
+        until_ms = last_check.silences.get(state.cluster_id, 0)
+        silenced_until_ms = until_ms if until_ms > now_ms else 0
+        return ClusterHealth(
+            state.cluster_id, problems, addresses, state, last_check.timeline, silenced_until_ms
+        )
+
+    def has_lasting_outage(self, state: ClusterState, min_age_ms: int) -> bool:
+        """Return True if the reports show a confirmed outage of this age or of an unknown age.
+
+        This check is cheap enough to follow every report. It skips an IP whose resource no node
+        reports, because that IP might have been taken out of use.
+        """
+        reports = [node.report for node in state.verified_nodes.values() if node.report]
+        for name in state.addresses.keys() & {name for each in reports for name in each.resources}:
+            context = RuleContext(state, state.addresses[name], self.policy, self.clock())
+            health = AddressHealth(context, Ec2Findings())
+            outage = None if health.is_stopped_on_purpose else health.outage
+            if outage and outage.is_confirmed and context.now_ms - outage.since_ms >= min_age_ms:
+                return True
+        return False
+
+
+def _is_retired(health: AddressHealth) -> bool:
+    """Return True if an operator has taken the floating IP out of use on purpose.
+
+    Two conditions must hold. First, the IP has lost its cluster tag. Second, every node that
+    reported within the last hour is online in Pacemaker and no longer reports the IP's resource.
+
+    A node that fails while it has the resource does not meet the second condition until its last
+    report is an hour old. A broken IP therefore remains a problem for at least an hour.
+    """
+    context = health.context
+    reports = [node.report for node in context.state.verified_nodes.values() if node.report]
+    return health.findings.is_untagged and not any(
+        context.now_ms - report.sent_at_ms < HOUR_MS
+        and (report.pacemaker_state != "online" or context.address.resource in report.resources)
+        for report in reports
+    )

@@ -1,0 +1,444 @@
+"""Detect that the service of a floating IP is down, and suggest how to repair it or a node.
+
+`health.readiness` defines the terms.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from eip_contract.report import OUTAGE_GRACE_MS, ReasonCode
+from eip_contract.validation import SUBJECT_PATTERN
+
+from eip_arbiter.decision import liveness, rules
+from eip_arbiter.decision.context import RuleContext
+from eip_arbiter.decision.models import Node
+from eip_arbiter.health.models import Ec2Findings
+from eip_arbiter.health.readiness import (
+    OVERRIDDEN_BY_FORCE,
+    Readiness,
+    format_pacemaker_reason,
+    get_holder_resource,
+    get_reported_resource,
+    is_resource_uncreated,
+    is_split_from_holder,
+    list_reachable_reports,
+    list_standby_nodes,
+    not_ready_reason,
+    unreachable_reason,
+)
+from eip_arbiter.ports import TAG_CLUSTER, UNAUTHORIZED
+from eip_arbiter.text import defang_links, format_age, sanitize
+
+DESCRIBE_LAG_MS = 60_000
+"""How long after a move EC2 and the instance metadata might still show the IP's old location."""
+_CLEAR_BAN = (
+    "resource {subject} is banned from {node}",
+    "crm_resource --clear --resource {subject} --node {node_argument}",
+)
+_REPAIRS: Mapping[ReasonCode | None, tuple[str, str]] = {
+    ReasonCode.RESOURCE_FAILED: (
+        "resource {subject} failed on {node}",
+        "crm_resource --cleanup --resource {subject}",
+    ),
+    ReasonCode.BANNED_BY_COMMAND: _CLEAR_BAN,
+    ReasonCode.DEPENDENCY_BANNED_BY_COMMAND: _CLEAR_BAN,
+    ReasonCode.BANNED_BY_CONSTRAINT: (
+        "delete the constraint if it is unintended (with crmsh: crm configure delete {subject})",
+        "pcs constraint delete {subject}",
+    ),
+    ReasonCode.RESOURCE_BLOCKED: (
+        "stop the blocked resource manually first",
+        "crm_resource --cleanup",
+    ),
+    ReasonCode.MAINTENANCE_MODE: (
+        "end maintenance mode when the work is finished",
+        "crm_attribute --name maintenance-mode --delete",
+    ),
+    ReasonCode.NODE_MAINTENANCE: (
+        "end the maintenance of {node} when the work is finished",
+        "crm_attribute --node {node_argument} --name maintenance --delete",
+    ),
+}
+"""Templates for the advice and the command, for each reason code that has a known fix.
+
+Pacemaker's own tools are preferred, because a cluster has either pcs or crmsh.
+"""
+
+
+class Repair(NamedTuple):
+    """A fix that the API function cannot apply, so that an operator must run it in a shell.
+
+    Attributes:
+        advice: Sentences that state where to run the command, or which IAM permission it needs.
+        command: The shell command.
+        needs_region: True for an `aws` command, which does not have its `--region` option yet.
+    """
+
+    advice: str
+    command: str
+    needs_region: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Outage:
+    """A period during which no node is serving a floating IP.
+
+    Attributes:
+        reason: Why the service is down.
+        since_ms: When the outage began, in milliseconds since the epoch, or 0 if that is unknown.
+        is_confirmed: False if the service might still be running on a node that cannot reach AWS.
+    """
+
+    reason: str
+    since_ms: int
+    is_confirmed: bool = True
+
+
+def describe_switchover_blocker(context: RuleContext, target: Node) -> str | None:
+    """Return why the holder cannot hand the service over to `target`, or None if it can.
+
+    The holder must be healthy, in contact with the target, and serving every IP of the group.
+    """
+    holder = context.holder
+    if holder is None:
+        return f"no node has {context.address.ip}"
+    if reason := unreachable_reason(context, holder) or context.unavailable_reason(holder):
+        return f"{holder.name} {reason}"
+    if context.resource_state(holder) == "unknown":
+        return f"{holder.name} does not report the state of {context.address.resource}"
+    if is_split_from_holder(context, target):
+        return f"{target.name} has lost contact with {holder.name}"
+    outages = (find_outage(context.for_address(ip), Ec2Findings()) for ip in context.group)
+    return next((outage.reason for outage in outages if outage), None)
+
+
+# Outages and their remediation.
+
+
+def find_outage(context: RuleContext, findings: Ec2Findings) -> Outage | None:
+    """Return the IP's current outage, or None if the IP is being served or might be.
+
+    Missing information alone does not confirm an outage, because a holder might still be serving
+    while its agent is not reporting or cannot query Pacemaker.
+    """
+    address, nodes = context.address, context.state.verified_nodes.values()
+    serving = (_may_serve_without_grant(context, other) for other in list_standby_nodes(context))
+    if is_resource_uncreated(context) or any(serving):
+        return None
+    nodes_with_ip = (node for node in nodes if node.interface_id == address.interface_id)
+    node = context.location or next(nodes_with_ip, None)
+    if node is None:
+        unassigned = Outage(f"{address.ip} is not assigned to any node", address.changed_at_ms)
+        # No node has the IP. If the IP is on a network interface outside the cluster, it might be
+        # served there, so only an IP without any interface counts as an outage.
+        return None if address.interface_id else unassigned
+    # While a cluster is being migrated to the arbiter, the cluster is paused and its previous
+    # resource agent still moves the IP. The IP has no holder then, which is not an outage.
+    if context.holder is None and context.is_paused:
+        return None
+    outage = _find_node_outage(context, node) or _find_address_outage(context, findings)
+    return outage or _find_service_outage(context, node)
+
+
+def _may_serve_without_grant(context: RuleContext, node: Node) -> bool:
+    """Return True if both the service and the IP might be on this standby node.
+
+    An operator might have moved both manually. Another resource agent moves the IP with each start,
+    even if the arbiter does not record the move, as during a pause.
+    """
+    report, address = node.report, context.address
+    if report is None:
+        return False
+    if address.resource in report.externally_managed and not context.is_fresh(node):
+        # The other resource agent works without reports, as long as the node is in Corosync.
+        is_member = any(node.name in peer.members for peer in list_reachable_reports(context))
+        return is_member and not (context.holder and context.is_claiming(context.holder))
+    # Shortly after a move, the previous holder's instance metadata might still show the IP. A
+    # report from that period is therefore no evidence of a manual move.
+    is_current = report.sent_at_ms - address.changed_at_ms >= DESCRIBE_LAG_MS
+    is_in_metadata = is_current and address.ip in (report.public_ips or ())
+    has_ip = is_in_metadata or address.resource in report.externally_managed
+    is_running = context.resource_state(node) == "started"
+    return has_ip and is_running and not unreachable_reason(context, node)
+
+
+def _find_node_outage(context: RuleContext, node: Node) -> Outage | None:
+    """Return an outage if `node` appears to be down, or else None.
+
+    `node` is the node that has the IP. The outage is unconfirmed if the node is unreachable and no
+    peer is able to report whether the node is still in Corosync.
+    """
+    reason = unreachable_reason(context, node)
+    since_ms = node.report.sent_at_ms if node.report else 0
+    # Two cases need no evidence from peers. A reachable node has no outage, and a node that EC2
+    # shows as shutting down or off has a confirmed outage.
+    if reason is None or liveness.shutdown_state(node):
+        return Outage(f"{node.name} {reason}", since_ms) if reason else None
+    reports = list_reachable_reports(context)
+    peer_reports = [
+        report for report in reports if report.pacemaker_state not in ("offline", "unknown")
+    ]
+    # If a peer still sees the node in Corosync, the node is alive and only its reports are missing.
+    # That is not an outage.
+    if any(node.name in peer.members and node.name not in peer.suspects for peer in peer_reports):
+        return None
+    # A peer loses contact with the node if the node has died, but also in a split-brain. In a
+    # split-brain, the node is alive and reports again within `challenge_timeout_ms`. There is
+    # therefore no outage yet if a peer lost contact less than that time ago. The wait is skipped if
+    # the node's report is already overdue. `suspects` holds the milliseconds since the loss of
+    # contact, and the default makes the comparison false for a peer that does not suspect the node.
+    wait_ms = context.policy.challenge_timeout_ms if context.is_fresh(node) else 0
+    if any(peer.suspects.get(node.name, wait_ms) < wait_ms for peer in peer_reports):
+        return None
+    # The node probably kept serving for some time after its last report, and counting that time
+    # would make a normal failover look slow. The node had certainly failed when a peer lost contact
+    # with it, or when its next report was due.
+    witnesses = [peer for peer in peer_reports if node.name in peer.suspects]
+    if node.report and witnesses:
+        lost_at_ms = min(peer.sent_at_ms - peer.suspects[node.name] for peer in witnesses)
+        since_ms = max(since_ms, min(lost_at_ms, since_ms + node.report.next_report_within_ms))
+    return Outage(f"{node.name} {reason}", since_ms, is_confirmed=bool(peer_reports))
+
+
+def _find_address_outage(context: RuleContext, findings: Ec2Findings) -> Outage | None:
+    """Return an outage if the IP is not on the node that should serve it, or else None."""
+    address = context.address
+    ip, holder_name = address.ip, context.node_name(address.holder)
+    report = context.holder.report if context.holder else None
+    # Instance metadata shows Elastic IPs, but not overlay IPs, which reach the node through route
+    # tables. An overlay IP has no `private_ip_index`. `metadata_ips` is None if the metadata is
+    # unavailable or cannot show this IP.
+    metadata_ips = report.public_ips if report and address.private_ip_index is not None else None
+    # Findings from before the IP's last change are out of date, so only later findings count.
+    is_misplaced = findings.wrong_location and findings.at_ms >= address.changed_at_ms
+    if context.move_blocked_by:
+        # The move is waiting because its target is not running the service. That is an outage only
+        # if traffic already goes to the target. Traffic can go there if an earlier EC2 call timed
+        # out but succeeded, or if the call changed only some of the routes.
+        has_moved = context.location is context.holder or is_misplaced
+        reason = f"traffic for {ip} goes to {holder_name}, which is not running {address.resource}"
+        return Outage(reason, 0) if has_moved else None
+    if context.is_moving and ip not in (metadata_ips or ()):
+        failure = "refused to move" if address.is_denied else "has not moved"
+        suffix = " because of API rate limiting" if address.throttled else ""
+        if code := findings.dry_run_errors.get(address.holder or ""):
+            suffix = f": {sanitize(code)}"
+        return Outage(f"EC2 {failure} {ip} to {holder_name}{suffix}", address.changed_at_ms)
+    reason = f"{ip} was moved away from {holder_name} outside the arbiter"
+    if is_misplaced:
+        age = format_age(context.now_ms - findings.at_ms)
+        return Outage(f"{reason}: EC2 showed it {findings.wrong_location} {age}", 0)
+    # An IP that is missing from the holder's metadata is an outage only if the metadata can be
+    # trusted. First, the metadata must have had time to update since the last move. Second,
+    # `false_drift_count` must be 0. That field counts the consecutive times that the metadata
+    # lacked the IP although EC2 had the IP on the holder.
+    is_current = report is not None and report.sent_at_ms - address.changed_at_ms >= DESCRIBE_LAG_MS
+    is_missing = metadata_ips is not None and ip not in metadata_ips
+    return (
+        Outage(reason, 0) if is_missing and is_current and not address.false_drift_count else None
+    )
+
+
+def _find_service_outage(context: RuleContext, node: Node) -> Outage | None:
+    """Return an outage if `node` reports that the service is not running, or else None.
+
+    `node` is the node that has the IP.
+    """
+    reported, resource = get_reported_resource(context, node), context.address.resource
+    is_unconfigured = reported.reason_code is ReasonCode.RESOURCE_MISSING
+    if node.report is None or unreachable_reason(context, node) or is_unconfigured:
+        return None
+    # `for_ms` is how long the resource had been in its state when the report was sent. The outage
+    # on this node cannot have begun before the IP's last change.
+    since_ms = max(node.report.sent_at_ms - reported.for_ms, context.address.changed_at_ms)
+    if reported.state == "starting":
+        return Outage(f"{node.name} is starting {resource}", since_ms)
+    if reported.state in ("stopped", "failed"):
+        reason = not_ready_reason(context, node) or f"is not running {resource}"
+        return Outage(f"{node.name} {reason}", since_ms)
+    is_running = reported.state == "started" and node.report.pacemaker_state == "online"
+    if is_running and (missing := reported.missing_service) and missing.is_fault:
+        # The agent has already waited for the grace period before it reported the fault.
+        since_ms = max(since_ms, node.report.sent_at_ms - OUTAGE_GRACE_MS)
+        verb = "has" if missing.state == "failed" else "is"
+        fact = f"{sanitize(missing.resource)} {verb} {missing.state} there"
+        suffix = format_pacemaker_reason(reported) if reported.could_run is False else ""
+        advice = f". To find the cause, run crm_resource --why and crm_simulate -Ls on {node.name}"
+        suffix += "" if _find_node_command(context, node) else advice
+        return Outage(f"{node.name} has the floating IP, but {fact}{suffix}", since_ms)
+    return None
+
+
+def explain_no_takeover(context: RuleContext, readiness: Readiness) -> list[str]:
+    """Return messages that explain why no standby node has taken over during an outage."""
+    messages = []
+    for node in list_standby_nodes(context):
+        reason = readiness.node_reasons.get(node.instance_id)
+        if _is_requesting_ip(context, node) and context.is_paused:
+            reason = "cannot get the floating IP because the cluster is paused"
+        elif context.is_claiming(node) and not reason:
+            is_running = get_reported_resource(context, node).state == "started"
+            reason = f"is {'running' if is_running else 'starting'} {context.address.resource}"
+        messages += [f"{node.name} {reason}"] if reason else []
+    # `readiness.reason` applies to the failover as a whole. It is added only if no move is in
+    # progress, because during a move it would repeat the reason for the outage.
+    has_general_reason = readiness.verdict == "no" and readiness.reason and not context.is_moving
+    return [*messages, readiness.reason] if has_general_reason else messages
+
+
+def suggest_remediation(context: RuleContext, findings: Ec2Findings) -> dict[str, Any]:
+    """Return the API request that operators should send during an outage.
+
+    The request omits the cluster ID. The action is "resume" or "failover" if that would end the
+    outage, and "status" if recovery is already in progress. Otherwise it is "doctor", which runs
+    diagnostics.
+    """
+    is_ip_misplaced = _find_address_outage(context, findings) is not None
+    standbys = list_standby_nodes(context)
+    is_ip_requested = any(_is_requesting_ip(context, node) for node in standbys)
+    if context.is_paused and (is_ip_misplaced or is_ip_requested):
+        return {"action": "resume"}
+    nodes = [*standbys, context.holder] if context.holder else standbys
+    is_starting = any(
+        context.resource_state(node) == "starting" and not unreachable_reason(context, node)
+        for node in nodes
+    )
+    if is_ip_misplaced or is_starting or context.request_address.request:
+        return {"action": "doctor" if is_ip_misplaced else "status"}
+    # If Pacemaker keeps the IP on a node without its service, the predictions omit the stopped
+    # resource. Nothing then shows that a forced failover would start it.
+    reported = get_holder_resource(context)
+    if reported.missing_service and reported.could_run is not False:
+        return {"action": "doctor"}
+    # Sort the ready nodes first, because an operator might have excluded the others on purpose.
+    nodes.sort(key=lambda node: bool(not_ready_reason(context, node)))
+    target = next((node for node in nodes if _can_force_failover(context, node, findings)), None)
+    if target is None:
+        return {"action": "doctor"}
+    # The target's name is used only if it is unique and has no dot. Otherwise, the instance ID is
+    # used. Email and chat programs might display a name with a dot as a link.
+    is_name_usable = len(context.state.find_nodes(target.name)) == 1 and "." not in target.name
+    selector = {"resource": context.address.resource} if len(context.state.addresses) > 1 else {}
+    name = target.name if is_name_usable else target.instance_id
+    return {"action": "failover", "target": name, "force": True, **selector}
+
+
+def _is_requesting_ip(context: RuleContext, node: Node) -> bool:
+    """Return True if the node is reachable and needs the IP to start or run the service.
+
+    A node also counts if its start failed and Pacemaker still bans the resource from the node
+    because of that failure. The report's `claim` field stays set during such a ban.
+    """
+    return not unreachable_reason(context, node) and (
+        context.is_claiming(node) or get_reported_resource(context, node).claim is not None
+    )
+
+
+def _can_force_failover(context: RuleContext, node: Node, findings: Ec2Findings) -> bool:
+    """Return True if a forced failover to the node is safe to recommend and likely to work."""
+    reported = get_reported_resource(context, node)
+    if (
+        unreachable_reason(context, node)
+        or rules.target_refusal_reason(context, node, force=True)
+        or (node.report and node.report.health_failures and not reported.could_run)
+        or node.instance_id in findings.dry_run_errors
+        or context.ineligible_reason(node)
+        or context.displaced_elastic_ip(node)
+        or rules.is_group_served_by(context, node)
+    ):
+        return False
+    if reported.reason_code is None:
+        # Without a reason code, recommend the node unless a prediction is negative. A `could_run`
+        # of False rules out this node, and a `next_node` of "" rules out every node.
+        return reported.could_run is not False and reported.next_node != ""
+    return reported.reason_code in OVERRIDDEN_BY_FORCE
+
+
+def find_outage_repair(
+    context: RuleContext, findings: Ec2Findings, remediation: Mapping[str, Any]
+) -> Repair | None:
+    """Return the fix for the cause of an outage, or None if `remediation` is the best advice.
+
+    `remediation` is the result of `suggest_remediation`. Removing the cause is preferred to a
+    forced failover, because it overrides no safety rule.
+    """
+    if remediation["action"] not in ("doctor", "failover"):
+        return None
+    nodes = [context.holder] if context.holder else []
+    # A repaired standby node would not get the IP during a pause, or while the IP is misplaced.
+    if not (context.is_paused or _find_address_outage(context, findings)):
+        nodes += [n for n in list_standby_nodes(context) if not context.ineligible_reason(n)]
+    if "target" in remediation:
+        # The target can serve soon, so do not wait for a boot or change any other standby node.
+        preferred = (context.holder, *context.state.find_nodes(remediation["target"]))
+        nodes = [n for n in nodes if n in preferred and not unreachable_reason(context, n)]
+    # Online nodes come first, because an operator might be working on the others.
+    nodes.sort(key=lambda node: bool(context.unavailable_reason(node)))
+    return next(filter(None, (find_repair(context, node, findings) for node in nodes)), None)
+
+
+def find_repair(context: RuleContext, node: Node, findings: Ec2Findings) -> Repair | None:
+    """Return the fix for the fault that keeps a node from serving, or None if it is unknown."""
+    if liveness.shutdown_state(node) in ("stopping", "stopped"):
+        # If the whole cluster is off, one node alone would not get quorum.
+        nodes = [node] if list_reachable_reports(context) else context.state.verified_nodes.values()
+        ids = {n.instance_id for n in nodes if n is node or liveness.shutdown_state(n) == "stopped"}
+        advice = "the suggested command needs the ec2:StartInstances permission"
+        command = f"aws ec2 start-instances --instance-ids {' '.join(sorted(ids))}"
+        return Repair(advice, command, needs_region=True)
+    # A standby node gets no new dry run until its other faults are fixed. On the holder, the denied
+    # move comes first, because it makes the start of the IP's resource fail.
+    # An outage can be alerted before a dry run shows the error, so the usual error is assumed.
+    assumed_error = UNAUTHORIZED if node is context.holder and context.address.is_denied else None
+    is_denied = findings.dry_run_errors.get(node.instance_id, assumed_error) == UNAUTHORIZED
+    # An overlay IP has no `private_ip_index`, and its permission does not depend on a node's tags.
+    is_denied &= context.address.private_ip_index is not None
+    if is_denied and (node is context.holder or not not_ready_reason(context, node)):
+        advice = (
+            "the arbiter is denied ec2:AssociateAddress, probably because of a missing tag or a "
+            "service control policy. The suggested command needs the ec2:CreateTags permission"
+        )
+        tag = f"Key={TAG_CLUSTER},Value={context.state.cluster_id}"
+        options = f"--tags {tag} --resources {node.instance_id} {node.interface_id}"
+        return Repair(advice, f"aws ec2 create-tags {options}", needs_region=True)
+    advice, command = _find_node_command(context, node) or ("", "")
+    # The instance ID is included because a node chooses its own name.
+    location = f"Run the suggested command as root on {node.name} ({node.instance_id})"
+    return Repair(f"{advice}. {location}", command) if command else None
+
+
+def _find_node_command(context: RuleContext, node: Node) -> tuple[str, str] | None:
+    """Return advice and the command that fixes a node when run on it, or None if there is none.
+
+    The node might be compromised. A command therefore contains no text from a report except names
+    that a shell cannot interpret, that are not options, and that email does not turn into links.
+    """
+    if node.report is None or unreachable_reason(context, node):
+        # A node that its peers have lost has more than a stopped agent.
+        peers = [peer for peer in list_reachable_reports(context) if peer.members]
+        is_lost = any(node.name in p.suspects or node.name not in p.members for p in peers)
+        advice = "if the instance is running, its agent is stopped or cannot reach AWS"
+        is_off = liveness.shutdown_state(node) or (node.report and is_lost)
+        return None if is_off else (advice, "systemctl restart eip-agent")
+    reported = get_reported_resource(context, node)
+    # If a failure with on-fail=standby caused the standby mode, only a cleanup ends it.
+    if node.report.pacemaker_state == "standby" and not reported.failed_resource:
+        return "end standby mode when the node is ready", "crm_standby --delete"
+    if node.report.pacemaker_state == "offline":
+        return "start Pacemaker when the node is ready", "systemctl start pacemaker"
+    code = ReasonCode.RESOURCE_FAILED if reported.failed_resource else reported.reason_code
+    subject = reported.failed_resource or reported.reason_subject
+    values = {"node": node.name}
+    values["node_argument"] = "$(crm_node --name)" if "." in node.name else node.name
+    if SUBJECT_PATTERN.match(subject) and defang_links(subject) == subject:
+        values["subject"] = subject
+    with suppress(KeyError):  # The code has no repair, or its repair needs a usable subject.
+        advice, command = (template.format_map(values) for template in _REPAIRS[code])
+        return advice, command
+    # Only the operator knows which monitor sets the attribute. `crm_mon` hides health attributes.
+    advice = "find the red health attribute, and repair the fault that its monitor detected"
+    return (advice, "cibadmin --query | grep '#health'") if node.report.health_failures else None
