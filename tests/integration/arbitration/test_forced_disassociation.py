@@ -19,6 +19,7 @@ from eip_arbiter.ports import (
     FailureKind,
     FloatingIps,
 )
+from eip_contract.report import ResourceState
 
 from tests.support import builders
 from tests.support.cluster_driver import Cluster
@@ -297,3 +298,21 @@ class LostResponseProvider(OutageProvider):
         if self.loses_responses:
             raise Ec2Error("ReadTimeoutError", "no answer")
         return association_id
+
+
+@pytest.mark.parametrize("evidence", ["own report", "membership"])
+def test_ip_is_not_disassociated_from_a_node_that_still_serves(
+    cluster: Cluster, local: LocalArbiter, evidence: str
+) -> None:
+    local.settle_on_n1(cluster)
+    ec2 = OutageProvider(local.arbiter.providers[ELASTIC_IP], first="")
+    local.arbiter = replace(local.arbiter, providers={ELASTIC_IP: ec2})
+    local.deliver(local.time_out_n1(cluster))
+
+    for _ in range(10):
+        local.wait(10)
+        if evidence == "own report":
+            local.deliver(cluster.report("n1", resources={"eip": ResourceState("started", 0)}))
+        local.deliver(cluster.claims("n2", lost=("n1",) if evidence == "own report" else ()))
+
+    assert (cluster.world.holder(), ec2.taken_off) == ("n1", 0)

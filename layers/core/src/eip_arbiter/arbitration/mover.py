@@ -18,6 +18,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
+from eip_arbiter.decision import liveness
 from eip_arbiter.decision.models import Address, ClusterState, Node, Policy
 from eip_arbiter.ports import (
     ALREADY_ASSOCIATED,
@@ -111,10 +112,10 @@ class Mover:
         if current:
             return MoveResult(current, called=False)
         self._check_time_left(address)
-        association_id = self._associate(address, node, private_ip)
+        association_id = self._associate(state, address, node, private_ip)
         return MoveResult(Association(association_id, node.interface_id, private_ip), called=True)
 
-    def _associate(self, address: Address, node: Node, private_ip: str) -> str:
+    def _associate(self, state: ClusterState, address: Address, node: Node, private_ip: str) -> str:
         """Associate the address with the node, and return the association ID.
 
         This is normally a single call. However, on March 1, 2026, EC2 could not move Elastic IPs
@@ -123,9 +124,8 @@ class Mover:
         the address and then associates it.
 
         Such an attempt does not try the normal call first, because a failed call might leave no
-        time for the disassociation. The disassociation does not interrupt a service: the previous
-        node lost its grant at least a minute ago, and a node that loses its grant stops its
-        service.
+        time for the disassociation. The address is not disassociated from a node that is known to
+        serve it, because the association could fail again and leave the address on no node.
 
         After a disassociation, the address should be on no node. If it is associated again, a newer
         grant might have moved it, so the call tells EC2 not to replace an existing association. The
@@ -138,6 +138,7 @@ class Mover:
         # A move therefore counts as stuck only if it was neither denied nor throttled.
         might_be_outage = address.denied_term != address.term and not address.throttled
         is_stuck = elapsed_ms >= FORCE_DISASSOCIATE_AFTER_MS and might_be_outage
+        is_stuck = is_stuck and not self._is_still_served(state, address, node)
         # Only Elastic IP calls failed in that outage, so overlay IPs are never disassociated.
         is_elastic_ip = address.private_ip_index is not None
         is_elsewhere = (
@@ -169,6 +170,20 @@ class Mover:
                 raise
         return provider.associate(
             *associate_args, trust_describe=elapsed_ms >= TRUST_DESCRIBE_AFTER_MS
+        )
+
+    def _is_still_served(self, state: ClusterState, address: Address, target: Node) -> bool:
+        """Return True if the node that has the address is alive and last reported serving it.
+
+        A node that cannot reach AWS is alive if the move's target reaches it via Corosync.
+        """
+        report = target.report
+        reachable = set(report.members).difference(report.suspects) if report else ()
+        return any(
+            liveness.is_fresh(node, self.clock()) or node.name in reachable
+            for node in state.nodes.values()
+            if node.interface_id == address.interface_id
+            and liveness.has_claimed(node, address.resource)
         )
 
     def _try_disassociate(self, address: Address) -> bool:
