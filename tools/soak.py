@@ -34,7 +34,7 @@ MERGE_BATCHES = (
     "overlay chain two-ips",
     "promotable paf",
     "ip-with-service service-with-ip ip-group ip-last ip-last-overlay",
-    "preference preference-overlay",
+    "preference preference-overlay noncritical",
     "three-ignore three-stop",
     "quorum-freeze quorum-stop",
 )

@@ -52,10 +52,21 @@ def get_merge_ban_id(resource: str, node: str) -> str:
     return f"{MERGE_BAN_PREFIX}{resource}-on-{node}"
 
 
-def build_merge_ban(resource: str, node: str, *, now: float) -> ET.Element:
-    """Return the constraint that keeps a resource off a node after partitions merge."""
+def build_merge_ban(resource: str, node: str, follows: Sequence[str], *, now: float) -> ET.Element:
+    """Return the constraint that keeps a resource off a node after partitions merge.
+
+    It also bans the resources in `follows`, with which the resource is colocated. Pacemaker would
+    not pass the ban on to them if the colocation has no influence, as with `critical=false`.
+    """
+    ban_id = get_merge_ban_id(resource, node)
     is_node = {"attribute": "#uname", "operation": "eq", "value": node}
-    return build_ban(get_merge_ban_id(resource, node), resource, [is_node], now=now)
+    location = build_ban(ban_id, resource, [is_node], now=now)
+    if follows:
+        del location.attrib["rsc"]
+        resource_set = ET.Element("resource_set", id=f"{ban_id}.set")
+        resource_set.extend([ET.Element("resource_ref", id=name) for name in (resource, *follows)])
+        location.insert(0, resource_set)
+    return location
 
 
 def build_patch_command(*, delete: Iterable[str], create: Sequence[ET.Element]) -> list[str]:

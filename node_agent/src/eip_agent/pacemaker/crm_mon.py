@@ -357,7 +357,8 @@ def _parse_resources(
         merge_bans=frozenset(
             (ban.get("resource", ""), ban.get("node", ""))
             for ban in root.iterfind("bans/ban")
-            if ban.get("id", "").startswith(MERGE_BAN_PREFIX)
+            # The same constraint can ban other resources along with the one that its ID names.
+            if ban.get("id", "").startswith(f"{MERGE_BAN_PREFIX}{ban.get('resource')}-on-")
         ),
     )
 

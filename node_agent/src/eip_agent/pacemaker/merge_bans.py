@@ -3,7 +3,7 @@
 Once a duplicate is removed, Pacemaker is free to place the resource again, and it does not know
 where the IP is. A service that is still active on two nodes has no stickiness, and the operator's
 scores may prefer the other node. The agent therefore first bans the IP's resource from the other
-nodes. Colocation passes the ban on to the service.
+nodes, together with the resources that it follows. Colocation passes the ban on to the rest.
 
 A node's ban remains until the node reaches the arbiter. Before that, it could not get the IP, so a
 failback to it would only stop the service. Any agent removes a ban, regardless of which agent
@@ -25,7 +25,7 @@ from eip_agent.pacemaker.ban_xml import (
     get_merge_ban_id,
 )
 from eip_agent.pacemaker.cib_writer import MAX_WAIT_SECONDS, CibWriter, DcState, WriteResult
-from eip_agent.state import NEVER, NodeState
+from eip_agent.state import NEVER, NodeState, Placement
 from eip_agent.system import System
 
 logger = Logger(__name__)
@@ -73,7 +73,7 @@ class MergeBans:
             return WriteResult()
         command = build_patch_command(
             delete=[get_merge_ban_id(resource, node) for node in sorted(allowed)],
-            create=[self._build_ban(resource, node) for node in sorted(banned)],
+            create=[self._build_ban(snapshot, resource, node) for node in sorted(banned)],
         )
         result = self._writer.write(f"merge ban of {resource}", command, ends_duplicate=True)
         if result.is_postponed:
@@ -97,7 +97,9 @@ class MergeBans:
             if reason := self._explain_end(snapshot, resource, node):
                 self._remove(resource, node, reason)
             elif snapshot.now - ban.renewed_at >= _RENEWAL_SECONDS:
-                command = build_patch_command(delete=[], create=[self._build_ban(resource, node)])
+                command = build_patch_command(
+                    delete=[], create=[self._build_ban(snapshot, resource, node)]
+                )
                 if not self._writer.write(f"merge ban of {resource}", command).is_postponed:
                     ban.renewed_at = snapshot.now
 
@@ -151,8 +153,11 @@ class MergeBans:
         else:
             logger.info("Removed a merge ban", resource=resource, node=node, reason=reason)
 
-    def _build_ban(self, resource: str, node: str) -> ET.Element:
-        return build_merge_ban(resource, node, now=self._system.time())
+    def _build_ban(self, snapshot: NodeState, resource: str, node: str) -> ET.Element:
+        follows = snapshot.readiness.placements.get(resource, Placement()).follows
+        # A promotable clone must keep its replica on the banned node.
+        others = [name for name in follows if name not in snapshot.resources.promotable]
+        return build_merge_ban(resource, node, others, now=self._system.time())
 
 
 def _has_reached_arbiter(snapshot: NodeState, node: str, since: float) -> bool:

@@ -24,7 +24,7 @@ from eip_agent.aws.imds import ImdsClient
 from eip_agent.config import Settings
 from eip_agent.pacemaker.ban_xml import build_merge_ban, build_patch_command
 from eip_agent.pacemaker.cib import Cib
-from eip_agent.pacemaker.crm_mon import find_duplicates, find_running_nodes
+from eip_agent.pacemaker.crm_mon import find_duplicates, find_running_nodes, parse_crm_mon
 from eip_agent.pacemaker.multiple_active import ATTRIBUTE, BLOCK, is_ip_resource
 from eip_agent.pacemaker.scheduler import ServiceGraph
 from eip_agent.system import CommandError, check_command
@@ -107,7 +107,10 @@ def plan_commands(cib: Cib, resource: str, node: str, keep: str) -> Iterator[lis
 
     # Without the ban, the operator's scores could move the service back to this node, which may be
     # unable to get the IP. The agents remove the ban when this node reaches the arbiter.
-    yield build_patch_command(delete=[], create=[build_merge_ban(resource, node, now=time.time())])
+    promotable = parse_crm_mon(cib.crm_mon, node, [resource]).resources.promotable
+    follows = [name for name in graph.find_followed(resource) if name not in promotable]
+    ban = build_merge_ban(resource, node, follows, now=time.time())
+    yield build_patch_command(delete=[], create=[ban])
     # Reverse the start order, so that a database stops before its file system.
     names = sorted(agents, key=lambda name: len(graph.find_restart_causes(name)), reverse=True)
     # Pacemaker could restart the service on `keep` if the block ended while other duplicates remain

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import xml.etree.ElementTree as ET
 from collections.abc import Iterable
 from typing import Any
@@ -9,7 +10,7 @@ from typing import Any
 import pytest
 from eip_agent.pacemaker.duplicates import DuplicateCleanup
 from eip_agent.pacemaker.merge_bans import MergeBans
-from eip_agent.state import Grant, LastAction
+from eip_agent.state import Grant, LastAction, Placement
 
 from tests.support.agent.builders import ME, PEER, FakePacemaker, build_node_state, status
 from tests.support.agent.requests import BUSY
@@ -219,3 +220,12 @@ def test_failure_is_discarded_only_for_a_start_that_the_dc_does_not_know(
     agent.cleanup.discard_orphaned_start(snapshot, "eip", started_at=1.0)
 
     assert agent.pacemaker.calls == [probe("refresh", "n1")] * is_discarded
+
+
+def test_ban_includes_the_followed_resources_except_for_promotable_clones() -> None:
+    agent = Agent()
+    follows = {"readiness__placements": {"eip": Placement(follows=("app", "db-clone"))}}
+
+    agent.run(range(9), active(n1="failed", n2="started") | PROMOTABLE | follows)
+
+    assert re.findall('resource_ref id="(.*?)"', agent.pacemaker.calls[0]) == ["eip", "app"]

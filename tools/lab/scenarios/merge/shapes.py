@@ -47,6 +47,17 @@ _CHAIN = [
     "constraint order storage then eip",
     *_SERVICE_WITH_IP,
 ]
+# The IP's own ban has no influence on the service, which has a weak preference for n1.
+_NONCRITICAL = Variant(
+    SlowService,
+    defaults={"resource-stickiness": "100"},
+    placement=[
+        "constraint colocation add eip with app",
+        "constraint order app then eip",
+        "resource meta eip critical=false",
+        "constraint location app prefers n1=50",
+    ],
+)
 
 SHAPES = {
     "web": Shape(WEB, max_restarts=0),
@@ -56,6 +67,7 @@ SHAPES = {
     "ip-with-service": Shape(Variant(SlowService)),
     "service-with-ip": Shape(Variant(SlowService, placement=_SERVICE_WITH_IP)),
     "chain": Shape(Variant(SlowService, placement=_CHAIN)),
+    "noncritical": Shape(_NONCRITICAL),
     "ip-group": Shape(Variant(SlowService, has_overlay_ip=True, placement=_IP_GROUP)),
     "ip-last": Shape(_IP_LAST),
     "ip-last-overlay": Shape(replace(_IP_LAST, has_overlay_ip=True)),
