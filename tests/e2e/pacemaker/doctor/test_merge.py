@@ -40,6 +40,11 @@ def build_overlay_cluster(policy: str = "freeze", first: str = "") -> str:
     return build_cib(group, nodes=nodes, options=f"no-quorum-policy={policy}")
 
 
+def build_colocation(score: str, others: str = "") -> str:
+    constraint = f"<rsc_colocation id='c' rsc='eip' with-rsc='app' score='{score}'/>"
+    return build_cib(build_eip() + build_dummy("app") + others, constraints=constraint)
+
+
 def list_levels(doctor: DoctorRunner, cib: str, check: str) -> list[str]:
     return [finding.level for finding in doctor.run(cib) if finding.check == check]
 
@@ -65,6 +70,13 @@ CASES: dict[str, Any] = {
         "warning",
         build_overlay_cluster(first=OTHER_OVERLAY_IP),
         build_overlay_cluster(),
+    ),
+    "finite colocation": ("Layout of eip", "warning", *map(build_colocation, ("9", "INFINITY"))),
+    "unrelated resource": (
+        "Layout of eip",
+        "warning",
+        build_colocation("INFINITY", DISK),
+        build_cib(IN_GROUP + DISK),
     ),
     "preference": ("Failback of eip", "warning", build_preference(101), build_preference(99)),
 }

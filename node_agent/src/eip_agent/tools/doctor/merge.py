@@ -9,9 +9,11 @@ from collections.abc import Iterator
 
 from eip_agent.pacemaker import multiple_active
 from eip_agent.pacemaker.cib import Cib
+from eip_agent.pacemaker.constraints import INFINITY, expand, list_pairs
 from eip_agent.pacemaker.crm_mon import (
     OUTVOTED_CONSTRAINT,
     find_duplicates,
+    find_group_or_self,
     find_running_nodes,
     get_base_name,
     get_cluster_options,
@@ -41,6 +43,7 @@ def check_merge(cib: Cib, ip: str) -> Iterator[Finding]:
         yield from _check_group(cib, ip)
     if multiple_active.is_fencing_enabled(cib.root):
         return
+    yield from _check_layout(cib, ip, service)
     if get_local_id(ip) in service:  # Only an overlay IP has a local resource.
         yield from _check_quorum_loss(cib, ip)
         yield from _check_start_order(cib, ip)
@@ -51,6 +54,30 @@ def check_merge(cib: Cib, ip: str) -> Iterator[Finding]:
                 " merge, Pacemaker may demote the node that has the IP, which loses its writes"
             )
             yield warning(f"Promotion for {ip}", message, "Configure fencing.")
+
+
+def _check_layout(cib: Cib, ip: str, service: list[str]) -> Iterator[Finding]:
+    """Warn about a service outside the IP's group that may not return quickly after a merge."""
+    paths = "resources/resource", "resources/group/resource"  # Clones have no duplicates.
+    uncloned = {get_base_name(each) for path in paths for each in cib.status.iterfind(path)}
+    group = expand(cib.root, find_group_or_self(cib.status, ip))
+    ungrouped = uncloned.intersection(service).difference(group, [get_local_id(ip)])
+    unrelated = uncloned.difference(service)
+    preferred = {
+        primary
+        for rule in cib.root.iterfind("configuration/constraints/rsc_colocation")
+        for (dependent, _), (primary, _), score in list_pairs(cib.root, rule)
+        if dependent in group and primary in unrelated and 0 < score < INFINITY
+    }
+    if preferred:
+        name, risk = min(preferred), "its finite colocation lets it start on a node without the IP"
+    elif ungrouped and unrelated:
+        name, risk = min(ungrouped), f"it must wait for other resources, such as {min(unrelated)}"
+    else:
+        return
+    message = f"{name} is not in the group of {ip}, so it stops when partitions merge, and {risk}"
+    remediation = f"Configure fencing, or put {ip} and {name} into one group."
+    yield warning(f"Layout of {ip}", message, remediation)
 
 
 def _check_quorum_loss(cib: Cib, ip: str) -> Iterator[Finding]:
