@@ -110,8 +110,12 @@ class Postgres(Service):
 
     def is_ready(self, standby: str, /) -> bool:
         """Return True if a replica is streaming, and PAF's score permits its promotion."""
-        read_score = f"crm_attribute -N {standby} -n master-{self.resource} -l forever -Gq -d 0"
-        return self._is_streaming(standby) and int(self.cluster.shell(standby, read_score)) > 1
+        return self._is_streaming(standby) and self.read_score(standby) > 1
+
+    def read_score(self, node: str) -> int:
+        """Return a node's promotion score. PAF forbids a promotion with a negative score."""
+        command = f"crm_attribute -N {node} -n master-{self.resource} -l forever -Gq -d 0"
+        return int(self.cluster.shell(node, command))
 
     def read_stored_numbers(self, node: str, /) -> set[int]:
         """Return the client's rows on a primary or a replica."""

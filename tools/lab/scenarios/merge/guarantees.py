@@ -20,7 +20,7 @@ from tools.lab.production.context import ProductionContext
 from tools.lab.production.moves import activate
 from tools.lab.production.postgres import Postgres
 from tools.lab.scenarios.context import sleep_until
-from tools.lab.scenarios.merge import steps
+from tools.lab.scenarios.merge import database, steps
 from tools.lab.scenarios.merge.shapes import SHAPES, Shape
 from tools.lab.scenarios.runner import Scenario
 from tools.lab.solutions import RESOURCE
@@ -54,7 +54,11 @@ def _protect(ctx: ProductionContext, holder: str, *, must_stop: bool = False) ->
     """
     shape = _get_shape(ctx)
     fails_back = shape.fails_back and holder != ctx.active
-    with steps.expect_service(ctx, holder, 1 if must_stop else shape.max_restarts):
+    with contextlib.ExitStack() as checks:
+        if isinstance(ctx.service, Postgres):
+            checks.enter_context(database.expect_one_primary(ctx, holder))
+        max_restarts = 1 if must_stop else shape.max_restarts
+        checks.enter_context(steps.expect_service(ctx, holder, max_restarts))
         yield
         if not fails_back:
             steps.recover(ctx)
@@ -67,6 +71,8 @@ def _expect_lasting_service(ctx: ProductionContext, since: float, extra_seconds:
     """Expect no failed request after the recovery limit, and observe for `extra_seconds` more."""
     limit_seconds = _RECOVERY_SECONDS + _get_shape(ctx).restart_seconds
     sleep_until(since + limit_seconds + extra_seconds)
+    if database.is_holder_rejected(ctx, str(ctx.world.holder())):
+        raise database.HolderRejectedError
     failures = [attempt.at for attempt in ctx.client.list_attempts(since) if attempt.node is None]
     seconds = round(max(failures, default=since) - since, 1)
     ctx.record_with_limit("recovery_seconds", seconds, limit_seconds)
@@ -130,8 +136,8 @@ def _rejoin_after_takeover(
         steps.merge(ctx, dc)
         ctx.try_wait(lambda: not ctx.service.is_active(ctx.active), _RECOVERY_SECONDS)
         seconds = round(ctx.elapsed_seconds, 1)
-        ctx.record_with_limit("stale_stop_seconds", seconds, steps.STALE_STOP_SECONDS)
         _expect_lasting_service(ctx, ctx.started_at, extra_seconds)
+        ctx.record_with_limit("stale_stop_seconds", seconds, steps.STALE_STOP_SECONDS)
 
 
 def _rejoin_during_stuck_move(ctx: ProductionContext) -> None:

@@ -18,8 +18,9 @@ STALE_STOP_SECONDS = 15.0
 """The time after a merge within which a stale instance must begin to stop."""
 GRANT_PUBLICATION_SECONDS = 2.0
 """The time that a new holder gets to publish its grant before it loses AWS or its agent."""
+BAN_PREFIX = "eip-arbiter-merge-"
+"""The start of the ID of each ban that an agent creates after a merge."""
 
-_BAN_PREFIX = "eip-arbiter-merge-"
 # This is longer than the delay after which an agent cleans up a peer's failed instance.
 _STABLE_SECONDS = 7.0
 # A wait continues this long after its limit, to distinguish a slow recovery from none.
@@ -189,18 +190,19 @@ def recover(ctx: ProductionContext) -> None:
     """End all faults, and expect a single instance and no ban, without an administrator's help."""
     ctx.log("All faults end")
     ctx.clear_faults()
-    ctx.wait(lambda: not _has_ban(ctx), "the agents have removed their bans", _RECOVERY_SECONDS)
+    ctx.wait(lambda: not has_ban(ctx), "the agents have removed their bans", _RECOVERY_SECONDS)
     _wait_for_single_instance(ctx, ctx.elapsed_seconds + _RECOVERY_SECONDS)
     # The removal of a stale instance that has outlasted the faults needs a new ban.
     ctx.wait(
-        lambda: not _has_ban(ctx) and has_single_instance(ctx),
+        lambda: not has_ban(ctx) and has_single_instance(ctx),
         "a single instance and no ban remain",
         _RECOVERY_SECONDS,
     )
 
 
-def _has_ban(ctx: ProductionContext) -> bool:
-    return bool(ctx.pacemaker.list_location_constraints(_BAN_PREFIX))
+def has_ban(ctx: ProductionContext) -> bool:
+    """Return True if the CIB contains a merge ban."""
+    return bool(ctx.pacemaker.list_location_constraints(BAN_PREFIX))
 
 
 def _wait_for_single_instance(
