@@ -38,9 +38,9 @@ Measurements = Iterator[tuple[str, dict[str, Any]]]
 _SETTLE_SECONDS = 2.0
 """The time for Pacemaker to finish probing a node that has rejoined."""
 _WARM_UP_SECONDS = 80
-"""After a change, the agent stops running commands once its 60 s poll of the votes has passed."""
+"""The time until the forecasts that follow a change have ended."""
 _IDLE_SECONDS = 240
-"""A multiple of the idle intervals, up to 120 s, so that infrequent tasks have their true share."""
+"""A multiple of the idle intervals, up to 240 s, so that infrequent tasks have their true share."""
 _OPERATOR_REST_SECONDS = 20
 _MAX_ATTEMPTS = 5
 _MAX_OVERLAY_RUNS = 3

@@ -116,6 +116,8 @@ and metrics are off; each of them adds CPU use.
 
 {agent}
 
+{idle_comparison}
+
 ## Cold start
 
 This benchmark measures the CPU time to load the arbitration function in a new Python 3.13 process,
@@ -137,6 +139,7 @@ def render_files(results: Mapping[str, Any]) -> dict[Path, str]:
     """Return the text of every page that shows results. Missing results are omitted."""
     samples = collect_samples(results)
     sections = defaultdict(str, {name: render_result(name, results) for name in results})
+    sections["idle_comparison"] = _compare_idle_cpu(samples)
     chart = _CHART_LINK if compute_chart_data(results) else ""
     text = _TEMPLATE.format_map(sections | {"chart": chart, "ec2_seconds": EC2_SECONDS})
     files = {PAGE_FILE: re.sub(r"\n{3,}", "\n\n", text)}
@@ -163,6 +166,20 @@ def compute_chart_data(results: Mapping[str, Any]) -> dict[str, dict[str, list[f
         for scenario, title in _CHART_TITLES.items()
         if scenario in samples
     }
+
+
+def _compare_idle_cpu(samples: Samples) -> str:
+    """Compare the active node's idle CPU use with that of `awseip` at the same monitor interval."""
+    if not {"idle/active", "monitor"} <= samples.keys():
+        return ""
+    interval_seconds, goal = 10, 0.25
+    peer = 100 * compute_median(samples, "monitor", "awseip", "cpu_seconds") / interval_seconds
+    ratio = compute_median(samples, "idle/active", ARBITER, "total_cpu_percent") / peer
+    return (
+        f"With a monitor every {interval_seconds} s, `awseip` would use {peer:.2g} % of a core. "
+        f"The total on the active node\nis {ratio:.2f} times that, and the goal is less than {goal}"
+        f"{'' if ratio < goal else ' (**missed**)'}."
+    )
 
 
 def _render_summary(samples: Samples) -> str:

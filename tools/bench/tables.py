@@ -89,9 +89,9 @@ TABLES = {
     "agent": [
         Row("Resident memory (MB)", "idle", "resident_mb", limit=32),
         Row("Idle CPU: agent alone (%)", "idle", "own_cpu_percent"),
-        Row("Idle CPU: agent and its commands (%)", "idle", "cpu_percent", limit=0.2),
+        Row("Idle CPU: agent and its commands (%)", "idle", "cpu_percent"),
         Row("Idle CPU: resource agent's monitor (%)", "idle/active", "monitor_cpu_percent"),
-        Row("Idle CPU: total on the active node (%)", "idle/active", "total_cpu_percent"),
+        Row("Idle CPU: total on the active node (%)", "idle/active", "total_cpu_percent", limit=1),
         Row("Delay in reporting a logged link failure", "link-failure", "report_seconds"),
     ],
 }
