@@ -36,13 +36,13 @@ N1, N2, N3 = instance_id(1), instance_id(2), instance_id(3)
 def resource(number: int, changes: dict[str, Any], *, for_ms: int) -> ResourceState:
     """Build the resource's state on node n<number>, and remove its fields from `changes`.
 
-    By default, Pacemaker could run the resource there: each node's scheduler names its own node as
-    the next node.
+    By default, Pacemaker could run the resource there unless the node is unhealthy, and each
+    node's scheduler names its own node as the next node.
     """
     values: dict[str, Any] = {
         "state": "stopped",
         "for_ms": for_ms,
-        "could_run": True,
+        "could_run": not changes.get("health_failures"),
         "next_node": f"n{number}",
     }
     optional = "reason", "reason_code", "reason_subject", "claim", "group", "missing_service"

@@ -473,3 +473,10 @@ def test_ordinary_health_check_output_is_quoted_unchanged(text: str) -> None:
 
 def test_negative_prediction_alone_is_a_warning_and_not_an_outage() -> None:
     assert assess(n1(**FAILED), n2(**FAILED)).severity == "warning"
+
+
+def test_red_standby_node_that_pacemaker_tolerates_is_a_warning_but_can_take_over() -> None:
+    cluster = assess(n1(), n2(health_failures=("red",), could_run=True))
+
+    assert (cluster.severity, cluster.addresses[0].failover) == ("warning", "yes")
+    assert "n2 is unhealthy, but Pacemaker would let it take over" in cluster.message

@@ -106,7 +106,7 @@ def describe_switchover_blocker(context: RuleContext, target: Node) -> str | Non
     holder = context.holder
     if holder is None:
         return f"no node has {context.address.ip}"
-    if reason := unreachable_reason(context, holder) or context.unavailable_reason(holder):
+    if reason := unreachable_reason(context, holder) or context.cannot_start_reason(holder):
         return f"{holder.name} {reason}"
     if context.resource_state(holder) == "unknown":
         return f"{holder.name} does not report the state of {context.address.resource}"

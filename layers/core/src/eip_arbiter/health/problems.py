@@ -468,6 +468,9 @@ class _ProblemFinder:
                 yield replace(problem, cause=first_warning_key if is_intended else "")
                 if is_serious and not first_warning_key:
                     first_warning_key = problem.key
+            elif not reason and (fault := context.unavailable_reason(node)):
+                message = f"{node.name} is unhealthy, but Pacemaker would let it take over"
+                yield self._build_for_node(health, node, message, fault, severity=WARNING)
         if prediction.reason and not prediction.blocking_nodes and not is_planned:
             message = "a failover would not work"
             if prediction.verdict != "no":

@@ -115,7 +115,7 @@ def not_ready_reason(
     dry_run_error = findings.dry_run_errors.get(node.instance_id) if findings else None
     reason = (
         unreachable_reason(context, node)
-        or context.unavailable_reason(node)
+        or context.cannot_start_reason(node)
         or context.unsuitable_reason(node)
         or partitioned_reason(context, node)
         or cannot_run_reason(context, node)
