@@ -527,7 +527,8 @@ class RuleContext:
         - The move's target has stopped the service.
         - A node that might have the IP might also be serving. A node is known to be idle only if
           EC2 shows it as off, or if it has reported the resource as not running since the target's
-          last report, and that report is still fresh.
+          last report. That report must still be fresh, unless the node was in standby mode and so
+          could not start the service by itself.
 
         A stopped target alone is no reason to wait, because the target might start the service and
         be unable to report that. An operator's manual move never waits, because it is not based on
@@ -538,9 +539,10 @@ class RuleContext:
         target_reported_at_ms = self.holder.report.sent_at_ms if self.holder.report else 0
 
         def has_reported_stopped(node: Node, after_ms: int) -> bool:
-            is_recent = node.report is not None and node.report.sent_at_ms >= after_ms
-            is_stopped = self.resource_state(node) in liveness.NOT_RUNNING_STATES
-            return is_recent and is_stopped and self.is_fresh(node)
+            if node.report is None or node.report.sent_at_ms < after_ms:
+                return False
+            is_current = self.is_fresh(node) or node.report.pacemaker_state == "standby"
+            return is_current and self.resource_state(node) in liveness.NOT_RUNNING_STATES
 
         possibly_serving = [
             node
@@ -551,7 +553,11 @@ class RuleContext:
         ]
         # If a node's last report is fresh and says "stopped" (0 means sent at any time), the node
         # blocks the move only until its next report. So prefer any other node: False sorts first.
-        return min(possibly_serving, key=lambda node: has_reported_stopped(node, 0), default=None)
+        return min(
+            possibly_serving,
+            key=lambda node: has_reported_stopped(node, 0) and self.is_fresh(node),
+            default=None,
+        )
 
     @property
     def location(self) -> Node | None:
