@@ -10,8 +10,6 @@ reads from sockets within limits, and puts a time limit on calls into C librarie
 
 from __future__ import annotations
 
-import contextlib
-import math
 import os
 import queue
 import re
@@ -308,8 +306,6 @@ class Worker(Generic[Result]):
         self._requests: queue.SimpleQueue[Callable[[], Result]] = queue.SimpleQueue()
         self._results: queue.SimpleQueue[Result | Exception] = queue.SimpleQueue()
         self._last_call_timed_out = False
-        # The monotonic time from which the time limit counts, or infinity during a `pause`.
-        self._busy_since = math.inf
         threading.Thread(target=self._run, name=name, daemon=True).start()
 
     def call(self, function: Callable[[], Result], timeout_seconds: float) -> Result:
@@ -323,35 +319,15 @@ class Worker(Generic[Result]):
                 # Discard the late result of the previous call. If that call is still running,
                 # `get_nowait` raises `Empty`, and the new call fails without starting.
                 self._results.get_nowait()
-            self._last_call_timed_out, self._busy_since = False, time.monotonic()
+            self._last_call_timed_out = False
             self._requests.put(function)
-            result = self._wait_for_result(timeout_seconds)
+            result = self._results.get(timeout=timeout_seconds)
         except queue.Empty:
             self._last_call_timed_out = True
             raise TimeoutError from None
         if isinstance(result, Exception):
             raise result
         return result
-
-    def pause(self, seconds: float) -> bool:
-        """Sleep in the function that was passed to `call`, and then restart its timeout.
-
-        This lets one call poll repeatedly, with the time limit applied to each poll. Return False
-        if the call has already timed out and should therefore end.
-        """
-        if self._last_call_timed_out:
-            return False
-        self._busy_since = math.inf
-        time.sleep(seconds)
-        self._busy_since = time.monotonic()
-        return True
-
-    def _wait_for_result(self, timeout_seconds: float) -> Result | Exception:
-        """Return the running call's result, or raise `queue.Empty` when its time limit expires."""
-        while (remaining := self._busy_since + timeout_seconds - time.monotonic()) > 0:
-            with contextlib.suppress(queue.Empty):
-                return self._results.get(timeout=min(remaining, timeout_seconds))
-        return self._results.get_nowait()
 
     def _run(self) -> None:
         """Run the queued calls in the background thread, and queue each result or exception."""

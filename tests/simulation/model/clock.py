@@ -144,20 +144,6 @@ class Loop:
         self.at(seconds, task.switch, task.process)  # type: ignore[attr-defined]
         self._hub.switch()
 
-    def sleep_while(self, condition: Callable[[], bool], interval_seconds: float) -> None:
-        """Suspend the calling task until `condition`, checked after each interval, is false."""
-        task: Any = getcurrent()
-        delay = interval_seconds + OVERSHOOT_SECONDS
-
-        def check() -> None:
-            if condition():
-                self.at(delay, check, task.process)
-            else:
-                task.switch()
-
-        self.at(delay, check, task.process)
-        self._hub.switch()
-
     def pause(self) -> Any:
         """Suspend the calling task until a callback switches to it."""
         return self._hub.switch()

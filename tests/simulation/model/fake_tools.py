@@ -7,7 +7,7 @@ commands receive the agent's real arguments and print text that the agent's own 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import takewhile
 from typing import TYPE_CHECKING
 
@@ -232,17 +232,3 @@ class FakeLinks:
             self._node.loop.sleep(2.0 if fault == "hangs" else 0.01)
             raise LinkQueryError(fault)
         return self._node.links(node_ids)
-
-    def wait_for_change(
-        self,
-        node_ids: Sequence[int],
-        interval_seconds: float,
-        is_unchanged: Callable[[Mapping[int, bool] | None], bool],
-    ) -> None:
-        node = self._node
-
-        def is_waiting() -> bool:
-            has_failed = node.get_tool_failure("corosync-cfgtool")
-            return not has_failed and is_unchanged(node.links(node_ids))
-
-        node.loop.sleep_while(is_waiting, interval_seconds)

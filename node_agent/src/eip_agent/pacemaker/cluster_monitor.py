@@ -20,10 +20,9 @@ Names that end in `_at` or `_since` are monotonic times in seconds.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
-from functools import partial
-from typing import Callable, Protocol
+from typing import Protocol
 
 from eip_contract.report import MAX_NODES
 
@@ -110,19 +109,6 @@ class Links(Protocol):
 
         Raises:
             LinkQueryError: Corosync could not be queried.
-        """
-
-    def wait_for_change(
-        self,
-        node_ids: Sequence[int],
-        interval_seconds: float,
-        is_unchanged: Callable[[Mapping[int, bool] | None], bool],
-        /,
-    ) -> None:
-        """Wait for at least one interval, and return as soon as the links may have changed.
-
-        To wait longer, an implementation must read the links after each interval, and continue
-        only if the read succeeds and `is_unchanged` returns True for its result.
         """
 
 
@@ -343,38 +329,13 @@ class ClusterMonitor:
                 quorate=current.membership.quorate,
             )
 
-    def watch_links(self) -> float:
-        """Keep the link state current until a query fails. Return the seconds until the retry."""
-        interval_seconds = self._settings.link_seconds
-        while True:
-            initial = self._store.peek()
-            self.poll_links()
-            if self._link_query.error:
-                return interval_seconds
-            is_unchanged = partial(self._confirm_links, initial.pacemaker)
-            peer_ids = tuple(_get_peer_names(initial))
-            self._links.wait_for_change(peer_ids, interval_seconds, is_unchanged)
-            self._links_read_at = self._system.monotonic()
-
-    def _confirm_links(self, view: ClusterView, links: Mapping[int, bool] | None) -> bool:
-        """Check the controller, and return True if the stored links are still correct.
-
-        `view` is the view whose nodes were queried. A newer view may list other nodes.
-        """
-        self._check_controller()
-        current = self._store.peek()
-        return links == current.corosync.links and current.pacemaker is view
-
-    def _check_controller(self) -> None:
-        if self._controller.has_exited():
-            self._store.cluster_wake.set()
-
-    def poll_links(self) -> None:
-        """Poll and store the link state.
+    def poll_links(self) -> float:
+        """Poll and store the link state, and return the seconds until the next poll.
 
         A link change or an exit of Pacemaker's controller triggers an immediate Pacemaker poll.
         """
-        self._check_controller()
+        if self._controller.has_exited():
+            self._store.cluster_wake.set()
         snapshot = self._store.peek()
         peer_names = _get_peer_names(snapshot)
         links, is_corosync_stopped = self._read_links(snapshot, peer_names)
@@ -400,6 +361,7 @@ class ClusterMonitor:
                 # The quorum device checks the arbiter's status for this node's latest reports.
                 # Refresh the status now, because an old copy would suggest that they were lost.
                 self._store.status_wake.set()
+        return self._settings.link_seconds
 
     def _read_links(
         self, snapshot: NodeState, peer_ids: Iterable[int]

@@ -7,13 +7,10 @@ that runs `corosync-cfgtool -n`. Quorum information comes from `corosync-quorumt
 
 from __future__ import annotations
 
-import contextlib
 import os
 import re
-import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import partial
-from typing import Callable
 
 from eip_agent.log import CallStatus
 from eip_agent.node_state import NEVER, ClusterView, NodeState
@@ -135,27 +132,6 @@ class LibraryLinks:
             message = f"Corosync did not respond within {self._timeout_seconds:g} s"
             raise LinkQueryError(message) from None
 
-    def wait_for_change(
-        self,
-        node_ids: Sequence[int],
-        interval_seconds: float,
-        is_unchanged: Callable[[Mapping[int, bool] | None], bool],
-    ) -> None:
-        """Read the links at an interval until `is_unchanged` rejects a result or a read fails.
-
-        The whole loop, including `is_unchanged`, runs in the worker thread. Passing each result to
-        another thread would double the CPU time.
-        """
-
-        def poll() -> None:
-            while self._worker.pause(interval_seconds):
-                if not is_unchanged(self._read_blocking(node_ids)):
-                    return
-
-        # If the failure persists, the caller's next `read` raises it immediately.
-        with contextlib.suppress(TimeoutError, LinkQueryError):
-            self._worker.call(poll, self._timeout_seconds)
-
     def _read_blocking(self, node_ids: Sequence[int]) -> Mapping[int, bool] | None:
         """Implement `read` in the worker thread, and connect to Corosync first if necessary."""
         if self._handle is not None:
@@ -228,10 +204,6 @@ class CommandLinks:
         reachable = parse_cfgtool(result.output)
         # The command omits unreachable nodes.
         return {node_id: reachable.get(node_id, False) for node_id in node_ids}
-
-    def wait_for_change(self, _node_ids: object, interval_seconds: float, _check: object) -> None:
-        """Wait for one interval. Only the caller's next `read` can show a change."""
-        time.sleep(interval_seconds)
 
 
 def parse_cfgtool(text: str) -> dict[int, bool]:

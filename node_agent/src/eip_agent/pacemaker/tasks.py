@@ -172,7 +172,7 @@ class PacemakerSource:
         store, services, forecast = self._store, self._services, self._forecast
         return [
             Task("poll_pacemaker", self._poll_pacemaker, store.cluster_wake),
-            Task("poll_corosync_links", self._monitor.watch_links),
+            Task("poll_corosync_links", self._monitor.poll_links),
             Task("run_actions", self._run_actions, store.action_wake),
             Task("poll_node_list", self._poll_node_list, is_optional=True),
             Task(

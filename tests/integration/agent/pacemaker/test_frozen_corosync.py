@@ -77,38 +77,6 @@ def test_links_are_unknown_while_corosync_is_frozen_and_current_after_it_resumes
     assert result == {2: False}, "the result of the call that timed out must be discarded"
 
 
-@pytest.mark.parametrize("library", ["node_status_get"], indirect=True)
-def test_wait_outlasts_the_time_limit_and_ends_when_corosync_freezes(library: FakeLibcfg) -> None:
-    links, results = LibraryLinks(), []
-
-    def freeze_after_ten_reads(result: object) -> bool:
-        results.append(result)
-        if len(results) == 10:
-            library.resumed.clear()
-        return True
-
-    library.resumed.set()
-    links.wait_for_change([2], 0.25, freeze_after_ten_reads)
-    assert results == [{2: True}] * 10
-    assert isinstance(read_or_error(links), LinkQueryError)
-    library.resumed.set()
-    wait_until(lambda: read_or_error(links) == {2: True}, "the abandoned wait frees the library")
-
-
-@pytest.mark.parametrize("library", ["finalize"], indirect=True)
-def test_wait_ends_with_the_first_read_after_a_link_fails(library: FakeLibcfg) -> None:
-    results = []
-
-    def is_unchanged(result: object) -> bool:
-        results.append(result)
-        assert len(results) <= 3
-        library.is_reachable = len(results) < 2
-        return result == {2: True}
-
-    LibraryLinks(timeout_seconds=30).wait_for_change([2], 0.01, is_unchanged)
-    assert results == [{2: True}, {2: True}, {2: False}]
-
-
 FROZEN_LIBCFG = """
 import ctypes, threading, types
 from eip_agent.pacemaker import corosync
