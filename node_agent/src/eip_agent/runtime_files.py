@@ -16,9 +16,7 @@ from typing import Any
 
 from eip_contract.validation import parse_json_object
 
-from eip_agent.node_state import (
-    LastAction,
-)
+from eip_agent.node_state import LastAction
 
 _MAX_FILE_BYTES = 1024 * 1024
 _STORED_KEYS = {

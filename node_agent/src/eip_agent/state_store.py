@@ -6,14 +6,8 @@ import dataclasses
 from typing import Any
 
 from eip_agent.log import CallStatus, Logger
-from eip_agent.node_state import (
-    CallErrors,
-    LastAction,
-    NodeState,
-)
-from eip_agent.runtime_files import (
-    RuntimeFiles,
-)
+from eip_agent.node_state import CallErrors, LastAction, NodeState
+from eip_agent.runtime_files import RuntimeFiles
 from eip_agent.system import REAL_SYSTEM, System
 
 logger = Logger(__name__)

@@ -7,11 +7,7 @@ from typing import Any
 
 import pytest
 from eip_agent.config import Settings
-from eip_agent.node_state import (
-    ClusterView,
-    LastAction,
-    QuorumVote,
-)
+from eip_agent.node_state import ClusterView, LastAction, QuorumVote
 from eip_agent.ownership import find_lost_peers, get_resource_state
 from eip_agent.report_rules import (
     choose_report_interval,

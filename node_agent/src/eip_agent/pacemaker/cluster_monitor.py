@@ -38,15 +38,8 @@ from eip_agent.ownership import (
     is_any_resource_starting,
 )
 from eip_agent.pacemaker.corosync import LinkQueryError, QuorumMode
-from eip_agent.pacemaker.crm_mon import (
-    is_xml,
-    list_cluster_nodes,
-    parse_crm_mon,
-)
-from eip_agent.pacemaker.probe_check import (
-    RESOURCE_AGENT,
-    ProbeCheck,
-)
+from eip_agent.pacemaker.crm_mon import is_xml, list_cluster_nodes, parse_crm_mon
+from eip_agent.pacemaker.probe_check import RESOURCE_AGENT, ProbeCheck
 from eip_agent.pacemaker.reasons import find_stop_reasons
 from eip_agent.resources import apply_released_flag
 from eip_agent.state_store import StateStore

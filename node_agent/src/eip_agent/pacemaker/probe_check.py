@@ -11,19 +11,9 @@ from dataclasses import replace
 from typing import Callable
 
 from eip_agent.node_state import ClusterView, NodeState
-from eip_agent.ownership import (
-    SETTLED_STATES,
-    SETTLING_SECONDS,
-)
-from eip_agent.pacemaker.crm_mon import (
-    find_instance_sets,
-    get_base_name,
-)
-from eip_agent.system import (
-    QUERY_TIMEOUT_SECONDS,
-    REAL_SYSTEM,
-    System,
-)
+from eip_agent.ownership import SETTLED_STATES, SETTLING_SECONDS
+from eip_agent.pacemaker.crm_mon import find_instance_sets, get_base_name
+from eip_agent.system import QUERY_TIMEOUT_SECONDS, REAL_SYSTEM, System
 
 # How long to wait for a probe before accepting that a resource is stopped. The limit is needed
 # because some clusters never probe (`enable-startup-probes=false`).

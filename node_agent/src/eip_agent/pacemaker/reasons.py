@@ -13,12 +13,8 @@ from collections.abc import Iterator
 from eip_contract.report import ReasonCode
 
 from eip_agent.node_state import NodeState, Reason
-from eip_agent.pacemaker.cib import (
-    parse_xml,
-)
-from eip_agent.pacemaker.constraints import (
-    parse_score,
-)
+from eip_agent.pacemaker.cib import parse_xml
+from eip_agent.pacemaker.constraints import parse_score
 from eip_agent.pacemaker.crm_mon import (
     find_failed_resources,
     find_not_installed,

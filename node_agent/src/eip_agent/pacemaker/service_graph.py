@@ -28,9 +28,7 @@ from eip_agent.pacemaker.crm_mon import (
     get_base_name,
     is_unpromoted,
 )
-from eip_agent.pacemaker.reasons import (
-    explain_stopped,
-)
+from eip_agent.pacemaker.reasons import explain_stopped
 from eip_agent.report_rules import to_report_text
 
 

@@ -8,12 +8,7 @@ import pytest
 from eip_agent.node_state import Placement
 
 from tests.support.agent.cibs import cib, clone, group, op_history, primitive
-from tests.support.agent.offline_cluster import (
-    EIP,
-    OfflineCluster,
-    start_all_resources,
-    votes,
-)
+from tests.support.agent.offline_cluster import EIP, OfflineCluster, start_all_resources, votes
 
 MAJORITY = votes(1, 1, 1, quorum=2)
 PREFERS = "".join(

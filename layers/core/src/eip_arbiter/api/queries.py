@@ -35,11 +35,7 @@ from eip_arbiter.decision import decide
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import ClusterState, Decision, Grant, Node
 from eip_arbiter.health.checker import ClusterHealth
-from eip_arbiter.health.models import (
-    SEVERITY_LABELS,
-    STATE_BY_SEVERITY,
-    CheckResult,
-)
+from eip_arbiter.health.models import SEVERITY_LABELS, STATE_BY_SEVERITY, CheckResult
 from eip_arbiter.health.problems import AddressHealth
 from eip_arbiter.health.readiness import cannot_run_reason, list_standby_nodes, unreachable_reason
 from eip_arbiter.ports import TAG_CLUSTER, UNAUTHORIZED, Ec2Error, StoreError, TagScan

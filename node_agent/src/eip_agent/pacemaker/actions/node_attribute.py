@@ -9,16 +9,9 @@ from eip_contract.vote import RECALLED, REFUSED
 from eip_agent.config import Settings
 from eip_agent.log import Logger
 from eip_agent.node_state import NEVER, Grant, NodeState
-from eip_agent.ownership import (
-    get_own_grant,
-    is_view_current,
-)
+from eip_agent.ownership import get_own_grant, is_view_current
 from eip_agent.pacemaker.actions.cib_writer import CibWriter
-from eip_agent.pacemaker.crm_mon import (
-    INSTANCE_ATTRIBUTE,
-    OUTVOTED_VALUE,
-    UNREACHABLE_SUFFIX,
-)
+from eip_agent.pacemaker.crm_mon import INSTANCE_ATTRIBUTE, OUTVOTED_VALUE, UNREACHABLE_SUFFIX
 from eip_agent.report_rules import is_arbiter_receiving
 
 logger = Logger(__name__)

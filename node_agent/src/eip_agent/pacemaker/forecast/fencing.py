@@ -12,13 +12,9 @@ from eip_contract.report import ReasonCode
 
 from eip_agent.node_state import Reason
 from eip_agent.pacemaker.cib import parse_xml
-from eip_agent.pacemaker.crm_mon import (
-    find_failed_starts,
-)
+from eip_agent.pacemaker.crm_mon import find_failed_starts
 from eip_agent.pacemaker.forecast.simulation import Scenario, Simulation, SimulationResult
-from eip_agent.pacemaker.reasons import (
-    explain_failed_start,
-)
+from eip_agent.pacemaker.reasons import explain_failed_start
 from eip_agent.system import CommandError, check_command
 
 _MAX_FENCING_DEVICES = 8

@@ -46,17 +46,10 @@ from eip_agent.pacemaker.crm_mon import (
     get_base_name,
     parse_crm_mon,
 )
-from eip_agent.pacemaker.forecast.fencing import (
-    FencingForecast,
-)
+from eip_agent.pacemaker.forecast.fencing import FencingForecast
 from eip_agent.pacemaker.forecast.simulation import Scenario, Simulation
-from eip_agent.pacemaker.reasons import (
-    explain_failed_start,
-    explain_stopped,
-)
-from eip_agent.pacemaker.service_graph import (
-    ServiceGraph,
-)
+from eip_agent.pacemaker.reasons import explain_failed_start, explain_stopped
+from eip_agent.pacemaker.service_graph import ServiceGraph
 from eip_agent.report_rules import to_report_text
 from eip_agent.system import CommandError, check_command
 

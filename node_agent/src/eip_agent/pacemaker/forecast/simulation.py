@@ -10,10 +10,7 @@ import xml.etree.ElementTree as ET
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
-from eip_agent.pacemaker.cib import (
-    Cib,
-    get_fencing_option_name,
-)
+from eip_agent.pacemaker.cib import Cib, get_fencing_option_name
 from eip_agent.pacemaker.crm_mon import (
     find_running_nodes,
     find_unpromoted,
