@@ -29,6 +29,9 @@ SETTLING_SECONDS = 15.0
 # The node states in which Pacemaker's view of the local resources is reliable. A node that is
 # still joining shows an empty view, or the view of another partition.
 SETTLED_STATES = ("online", "standby", "maintenance")
+# The settled states in which Pacemaker manages the local resources. A node in standby mode still
+# runs the IP's resource if the stop of its service has failed.
+MANAGED_STATES = ("online", "standby")
 # How long an IMDS read that did not show the IP remains valid as evidence.
 ABSENCE_SECONDS = 5.0
 # How long a start still waits for the status after the IP has appeared in IMDS. The agent tries
@@ -690,7 +693,7 @@ def is_failure_cleared(snapshot: NodeState, resource: str, since: float) -> bool
     Pacemaker's view lags, so only a poll more than `SETTLING_SECONDS` after `since` counts.
     """
     has_settled = snapshot.poll.read_at > since + SETTLING_SECONDS
-    is_view_reliable = snapshot.pacemaker.state in ("online", "standby")
+    is_view_reliable = snapshot.pacemaker.state in MANAGED_STATES
     failed = snapshot.resources.failed_here | snapshot.resources.unrecorded_failures
     return has_settled and is_view_reliable and resource not in failed
 

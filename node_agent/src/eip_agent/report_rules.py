@@ -26,7 +26,12 @@ from eip_contract.vote import LEASE_MS, Ballot
 
 from eip_agent.config import Settings
 from eip_agent.node_state import NEVER, VOTE_PENDING, NodeState, Placement
-from eip_agent.ownership import SETTLED_STATES, get_resource_state, is_running_on_holder
+from eip_agent.ownership import (
+    MANAGED_STATES,
+    SETTLED_STATES,
+    get_resource_state,
+    is_running_on_holder,
+)
 
 NEW_CLAIM_SECONDS = 30.0
 """Up to this age, a pending claim is repeated at the shortest interval, `claim_seconds`."""
@@ -272,7 +277,7 @@ def describe_resource(snapshot: NodeState, resource: str, state: ResourceState) 
         reason=to_report_text(message),
         reason_code=code,
         reason_subject=subject if SUBJECT_PATTERN.match(subject) else "",
-        missing_service=missing if snapshot.pacemaker.state == "online" else None,
+        missing_service=missing if snapshot.pacemaker.state in MANAGED_STATES else None,
         starts_before_promotion=service.starts_before_promotion,
         inherits_block=service.inherits_block,
     )

@@ -17,7 +17,7 @@ from eip_contract.validation import NAME_PATTERN
 from eip_contract.vote import RECALLED
 
 from eip_agent.node_state import NEVER, NodeState, Service, Services
-from eip_agent.ownership import SETTLED_STATES
+from eip_agent.ownership import MANAGED_STATES, SETTLED_STATES
 from eip_agent.pacemaker.cib import check_cib_complete, parse_xml, query_live_cib
 from eip_agent.pacemaker.multiple_active import find_members_inheriting_block
 from eip_agent.pacemaker.promotion_order import find_missing_orders
@@ -108,7 +108,7 @@ class ServiceMonitor:
     def _track_transitions(self, snapshot: NodeState) -> None:
         """Record when Pacemaker began to change resources, and when it last changed one."""
         now = snapshot.poll.read_at
-        if snapshot.pacemaker.state != "online":
+        if snapshot.pacemaker.state not in MANAGED_STATES:
             self._in_transition_at, self._busy_since = snapshot.now, math.inf
             self._missing_since = {}
         elif snapshot.pacemaker.is_in_transition:

@@ -115,8 +115,8 @@ def test_only_a_new_poll_ends_the_grace_period(harness: Harness) -> None:
     assert (services.get("eip").missing, services.is_in_grace_period) == (None, True)
 
 
-@pytest.mark.parametrize("state", ["maintenance", "standby", "unknown"])
-def test_missing_service_is_not_reported_unless_online(harness: Harness, state: str) -> None:
+@pytest.mark.parametrize("state", ["maintenance", "unknown"])
+def test_missing_service_is_not_reported_unless_managed(harness: Harness, state: str) -> None:
     assert report_service(harness, "stopped", 60) == "stopped"
     assert harness.poll(state=state).missing_service is None
 
@@ -165,3 +165,8 @@ def test_group_member_that_inherits_block_is_reported(harness: Harness) -> None:
     )
     assert harness.poll().inherits_block == "app"
     assert harness.store.peek().services.get("eip").parts == ("eip", "app")
+
+
+def test_failed_stop_in_standby_mode_is_reported(harness: Harness) -> None:
+    harness.missing = MissingService("db", "failed")
+    assert harness.poll(20, state="standby").missing_service == harness.missing

@@ -260,8 +260,7 @@ def _find_service_outage(context: RuleContext, node: Node) -> Outage | None:
     if reported.state in ("stopped", "failed"):
         reason = not_ready_reason(context, node) or f"is not running {resource}"
         return Outage(f"{node.name} {reason}", since_ms)
-    is_running = reported.state == "started" and node.report.pacemaker_state == "online"
-    if is_running and (missing := reported.missing_service) and missing.is_fault:
+    if reported.state == "started" and (missing := reported.missing_service) and missing.is_fault:
         # The agent has already waited for the grace period before it reported the fault.
         since_ms = max(since_ms, node.report.sent_at_ms - OUTAGE_GRACE_MS)
         verb = "has" if missing.state == "failed" else "is"
