@@ -111,11 +111,13 @@ class RuntimeFiles:
     """The files in the run directory: the resource agent's last actions, and flags.
 
     A flag is an empty file named `<kind>.<resource>`, which the daemon or the resource agent
-    creates. There are three kinds:
+    creates. There are four kinds:
 
     - `released`: The resource was stopped while the daemon was unavailable.
     - `failed`: A start was refused or the IP was lost. Pacemaker records that as a failure, which
       the daemon has yet to clean up.
+    - `discarded`: Pacemaker has dropped the result of a failed start, but not its fail count.
+      `crm_mon` may not show that count, although it bans the resource from this node.
     - `away`: The `unreachable_command` has announced an outage of the arbiter, but not yet its end.
       This flag uses the name `arbiter` in place of a resource.
     """

@@ -205,7 +205,8 @@ class PacemakerSource:
 
     def on_refusal(self, resource: str, started_at: float) -> None:
         """Keep a start from before a merge from becoming a duplicate when it fails."""
-        self._duplicates.discard_orphaned_start(self._store.snapshot(), resource, started_at)
+        if self._duplicates.discard_orphaned_start(self._store.snapshot(), resource, started_at):
+            self._store.runtime_files.set_flag("discarded", resource)
 
     def on_loss(self, resource: str) -> None:
         """Keep the resource on the peer that runs it, before Pacemaker learns of the local loss.

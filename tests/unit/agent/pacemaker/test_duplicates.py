@@ -5,12 +5,15 @@ from __future__ import annotations
 import re
 import xml.etree.ElementTree as ET
 from collections.abc import Iterable
+from pathlib import Path
 from typing import Any
 
 import pytest
 from eip_agent.node_state import Grant, LastAction, Service
+from eip_agent.pacemaker.actions.cleanup import FailureCleanup
 from eip_agent.pacemaker.actions.duplicates import DuplicateCleanup
 from eip_agent.pacemaker.actions.merge_bans import MergeBans
+from eip_agent.runtime_files import RuntimeFiles
 
 from tests.support.agent.builders import ME, PEER, FakePacemaker, build_node_state, status
 from tests.support.agent.requests import BUSY
@@ -229,3 +232,19 @@ def test_ban_includes_the_followed_resources_except_for_promotable_clones() -> N
     agent.run(range(9), active(n1="failed", n2="started") | PROMOTABLE | follows)
 
     assert re.findall('resource_ref id="(.*?)"', agent.pacemaker.calls[0]) == ["eip", "app"]
+
+
+def test_hidden_fail_count_of_a_discarded_start_is_cleaned_up_once_without_aws(
+    tmp_path: Path,
+) -> None:
+    pacemaker, files = FakePacemaker(), RuntimeFiles(str(tmp_path))
+    for flag in ("failed", "discarded"):
+        files.set_flag(flag, "eip")
+    cleanup = FailureCleanup(files, ("eip",), pacemaker.writer, 0.0)
+
+    for now in range(60):
+        pacemaker.snapshot = snapshot = build_node_state(now=now, poll__read_at=now)
+        cleanup.step(snapshot)
+
+    assert pacemaker.calls == ["--cleanup --resource eip --node n1"]
+    assert not cleanup.resources

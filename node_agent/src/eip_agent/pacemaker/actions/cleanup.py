@@ -115,7 +115,14 @@ class FailureCleanup:
                 # Pacemaker shows an old failure again.
                 self.record_failure(resource, snapshot.now)
         for resource, cleanup in list(self._pending.items()):
-            if is_failure_cleared(snapshot, resource, cleanup.updated_at):
+            if files.has_flag("discarded", resource):
+                # Like any other failed duplicate, this one is cleaned up even without AWS.
+                since = max(cleanup.updated_at, self._attempted_at.get(resource, NEVER))
+                is_due = snapshot.now - since >= _MIN_CLEANUP_BACKOFF_SECONDS
+                if is_due and is_view_current(snapshot):
+                    self._backoff_seconds[resource] = _MIN_CLEANUP_BACKOFF_SECONDS
+                    self._clean_up(snapshot, resource, cleanup)
+            elif is_failure_cleared(snapshot, resource, cleanup.updated_at):
                 # Another thread may have recorded a new failure since the snapshot was taken.
                 if self._pending.get(resource) is cleanup:
                     del self._pending[resource]
@@ -179,6 +186,7 @@ class FailureCleanup:
             logger.warning("Cannot clean up failed start", resource=resource, reason=result.error)
         else:
             cleanup.updated_at, cleanup.was_cleaned = snapshot.now, True
+            self._runtime_files.clear_flag("discarded", resource)
             # Back off, because each cleanup can lead to another refused start. For example,
             # Pacemaker starts a clone on this node even though it already runs where the IP is.
             self._backoff_seconds[resource] = min(

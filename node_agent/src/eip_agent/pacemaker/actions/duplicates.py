@@ -76,7 +76,7 @@ class DuplicateCleanup:
                 due_at = snapshot.now + _RETRY_SECONDS
             self._due_at[removal] = due_at
 
-    def discard_orphaned_start(self, snapshot: NodeState, resource: str, started_at: float) -> None:
+    def discard_orphaned_start(self, snapshot: NodeState, resource: str, started_at: float) -> bool:
         """Keep Pacemaker from recording the failure of a start that the DC does not know about.
 
         If the other partition's DC wins a merge, it learns of a waiting start only from the result.
@@ -84,6 +84,7 @@ class DuplicateCleanup:
         Pacemaker drops the result of an action if the resource is refreshed while the action runs.
 
         Any thread may call this method. `started_at` is the monotonic time when the start began.
+        Return True if the refresh was requested. The DC then still sets a fail count.
         """
         node, resources = snapshot.node_name, snapshot.resources
         nodes = {*resources.running_on.get(resource, ()), *resources.starting_on.get(resource, ())}
@@ -102,6 +103,8 @@ class DuplicateCleanup:
             )
             if not result.is_postponed:
                 logger.info("Requested a probe in place of a failed start", resource=resource)
+                return True
+        return False
 
     def _list_removals(self, snapshot: NodeState) -> Iterator[_Removal]:
         if not is_view_current(snapshot) or snapshot.pacemaker.state == "maintenance":
