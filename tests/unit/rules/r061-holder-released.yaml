@@ -99,3 +99,15 @@
   changes: {nodes.n2.moved_externally: [eip]}
   expect: {rule: R061, kind: grant, to: n2}
   message: "n2 gets 203.0.113.10 (eip): n1 is not running the resource; another resource agent moves the IP"
+
+- name: red-holder-without-its-service-and-a-red-claimant
+  description: >-
+    Pacemaker tolerates red health for the IP, but not for nginx. n2 is red too, so a move would
+    not start nginx, and n1 would then take the IP back.
+  nodes:
+    n1: {resources: {eip: started for 60 s with nginx stopped}, failing: [red]}
+    n2: {resources: {eip: starting for 20 s}, awaiting: [eip], challenging_for: 20 s, failing: [red]}
+  addresses: {eip: {holder: n1, granted: 60 s ago}}
+  near_miss_of: R061
+  expect: {rule: R999, kind: keep}
+  message: ""

@@ -287,7 +287,15 @@ class RuleContext:
 
         Such a report is said to *release* the IP. Return None if there is no holder or if its last
         report is not a release.
+
+        A red holder that still runs the IP's resource does not release the IP to another red node.
+        That node could lack the same part of the service, and the IP would move back and forth.
         """
+        own, claimant = self._holder_report, self.best_claimant
+        is_started = self.holder and self.resource_state(self.holder) == "started"
+        is_claimant_red = claimant and claimant.report and claimant.report.health_failures
+        if is_claimant_red and is_started and own and own.pacemaker_state != "offline":
+            return None
         return liveness.release_reason(self.holder, self.address.resource) if self.holder else None
 
     def has_sole_quorum(self, claimant: Node) -> bool:
