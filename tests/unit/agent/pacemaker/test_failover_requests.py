@@ -270,3 +270,19 @@ def test_only_a_forced_request_moves_a_service_whose_resources_are_unknown() -> 
 
     commands, _ = run_steps(*(state_with_request(now, force=True, **unknown) for now in (0, 1)))
     assert BAN in commands
+
+
+def test_forced_request_ends_although_the_service_was_never_observed() -> None:
+    unknown = STARTED | {"services__error": "KeyError", "services__by_resource": {}}
+    _, progress = run_steps(*(state_with_ban(now, force=True, **unknown) for now in range(3)))
+    assert progress.startswith("done")
+
+
+def test_forced_request_does_not_move_a_running_service_to_a_red_node_without_a_forecast() -> None:
+    red: dict[str, Any] = {"pacemaker__health_problems": ("red",), "forecast__placements": UNKNOWN}
+    states = (state_with_request(now, force=True, **red) for now in range(20))
+
+    commands, progress = run_steps(*states)
+
+    assert commands == []
+    assert progress.startswith("failed: the node's health is red")

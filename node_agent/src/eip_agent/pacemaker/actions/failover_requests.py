@@ -159,7 +159,8 @@ class FailoverRequests:
         if not service.missing and not is_leaving:
             request.last_activity_at = snapshot.now
             # Until the CIB has been read, the service may have parts that are not known here.
-            if address.resource in snapshot.services.by_resource:
+            is_unknowable = snapshot.services.error and address.request_force
+            if address.resource in snapshot.services.by_resource or is_unknowable:
                 self._confirm(snapshot, request)
             return ""
         request.settled_at = math.inf
@@ -368,6 +369,9 @@ def _find_scheduler_blocker(snapshot: NodeState, address: AddressStatus, ready_a
     if placement is None or snapshot.forecast.checked_at < ready_at:
         return "Pacemaker's scheduler has not responded"
     if placement.could_run is None:
+        is_running = snapshot.resources.running_on.get(address.resource)
+        if is_running and snapshot.pacemaker.health_problems:  # The ban would probably stop it.
+            return "the node's health is red, and it is unknown whether Pacemaker tolerates that"
         return (
             ""
             if address.request_force
