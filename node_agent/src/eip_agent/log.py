@@ -150,6 +150,7 @@ class CallStatus:
         error: The error message of the last call, or "" if it succeeded.
         failing_since: When the most recent series of failures began.
         succeeded_at: When a call last succeeded, or negative infinity if none has.
+        running_since: When an optional task began its current call, or else infinity.
         on_failure: Called after the first failure of each series.
     """
 
@@ -160,6 +161,7 @@ class CallStatus:
         self._fields = {"operation": operation, **fields}
         self.code, self.error = "", ""
         self.failing_since, self.succeeded_at = 0.0, float("-inf")
+        self.running_since = float("inf")
         self.on_failure: Callable[[], None] = lambda: None
         # The error code and the time of the last failure that was logged.
         self._logged_code, self._logged_at = "", float("-inf")

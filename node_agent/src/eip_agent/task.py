@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import math
 from collections.abc import Iterator
 from threading import Event
 from typing import Callable, NamedTuple
@@ -64,6 +65,7 @@ def contain_errors(
     traceback is logged too, unless the previous attempt raised the same type.
     """
     status = store.optional_tasks.setdefault(name, CallStatus(name, store.system.monotonic))
+    status.running_since = store.system.monotonic()
     try:
         yield
     except Exception as error:  # noqa: BLE001 - optional work must never end the daemon
@@ -76,3 +78,13 @@ def contain_errors(
             on_error(status.error)
     else:
         status.record_success()
+    status.running_since = math.inf
+
+
+def check_timeout(task: Task, store: StateStore, timeout_seconds: float) -> None:
+    """Treat an optional task as failing while its step is overdue. Call this in another thread."""
+    status = store.optional_tasks.get(task.name)
+    if status and store.system.monotonic() - status.running_since > timeout_seconds:
+        status.record_failure("timeout", f"no result within {timeout_seconds:g} s")
+        if task.on_error:
+            task.on_error(status.error)

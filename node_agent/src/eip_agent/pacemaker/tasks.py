@@ -47,7 +47,7 @@ from eip_agent.pacemaker.corosync import (
 from eip_agent.pacemaker.forecast.updater import ForecastUpdater, Predictor, predict_live
 from eip_agent.pacemaker.service_monitor import ServiceMonitor, ServiceReader
 from eip_agent.state_store import StateStore
-from eip_agent.task import Task
+from eip_agent.task import Task, check_timeout
 
 logger = Logger(__name__)
 
@@ -57,6 +57,8 @@ _FAST_ACTION_INTERVAL_SECONDS = 1.0
 _STEADY_ACTION_INTERVAL_SECONDS = 3.0
 # The interval between comparisons of Corosync's node list with the arbiter's nodes.
 _NODE_LIST_INTERVAL_SECONDS = 20.0
+# If one step of these tasks takes longer, the service or the forecast becomes unknown.
+_SERVICE_TIMEOUT_SECONDS, _FORECAST_TIMEOUT_SECONDS = 15.0, 45.0
 
 
 @dataclass(frozen=True)
@@ -154,8 +156,22 @@ class PacemakerSource:
             controller=environment.controller,
             links=environment.links,
         )
-        self._services = ServiceMonitor(store, environment.read_services)
-        self._forecast = ForecastUpdater(store, settings, environment.predict)
+        services = ServiceMonitor(store, environment.read_services)
+        forecast = ForecastUpdater(store, settings, environment.predict)
+        self._service_task = Task(
+            "check_services",
+            services.step,
+            store.service_wake,
+            is_optional=True,
+            on_error=services.record_error,
+        )
+        self._forecast_task = Task(
+            "query_scheduler",
+            forecast.step,
+            store.forecast_wake,
+            is_optional=True,
+            on_error=forecast.record_error,
+        )
 
     def run_first_poll(self) -> None:
         """Start the quorum device if it is configured, then poll Corosync and Pacemaker."""
@@ -169,26 +185,13 @@ class PacemakerSource:
 
     def list_tasks(self) -> list[Task]:
         """Return the tasks that observe the cluster, change it and predict its reactions."""
-        store, services, forecast = self._store, self._services, self._forecast
         return [
-            Task("poll_pacemaker", self._poll_pacemaker, store.cluster_wake),
+            Task("poll_pacemaker", self._poll_pacemaker, self._store.cluster_wake),
             Task("poll_corosync_links", self._monitor.poll_links),
-            Task("run_actions", self._run_actions, store.action_wake),
+            Task("run_actions", self._run_actions, self._store.action_wake),
             Task("poll_node_list", self._poll_node_list, is_optional=True),
-            Task(
-                "check_services",
-                services.step,
-                store.service_wake,
-                is_optional=True,
-                on_error=services.record_error,
-            ),
-            Task(
-                "query_scheduler",
-                forecast.step,
-                store.forecast_wake,
-                is_optional=True,
-                on_error=forecast.record_error,
-            ),
+            self._service_task,
+            self._forecast_task,
         ]
 
     def on_failure(self, resource: str) -> None:
@@ -228,6 +231,8 @@ class PacemakerSource:
     def _poll_pacemaker(self) -> float:
         """Poll Pacemaker, and return the seconds until the next poll."""
         delay_seconds = self._monitor.poll_pacemaker()
+        check_timeout(self._service_task, self._store, _SERVICE_TIMEOUT_SECONDS)
+        check_timeout(self._forecast_task, self._store, _FORECAST_TIMEOUT_SECONDS)
         self._store.service_wake.set()
         self._store.forecast_wake.set()
         if self._store.cluster_polls.error:

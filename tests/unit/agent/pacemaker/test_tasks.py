@@ -12,6 +12,7 @@ from eip_agent.pacemaker.tasks import PacemakerSource
 from eip_agent.runtime_files import RuntimeFiles
 from eip_agent.state_store import StateStore
 from eip_agent.system import CommandResult, System
+from eip_agent.task import contain_errors
 
 NOW = 1000.0
 
@@ -45,3 +46,19 @@ def test_poll_error_between_two_runs_of_the_actions_triggers_the_cib_repair(
     steps["run_actions"]()
 
     assert [call.args[0][0] for call in run.call_args_list].count("cibadmin") == 1
+
+
+def test_poll_marks_the_results_of_hanging_tasks_as_unknown(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    source, store = build_source(tmp_path)
+    poll = next(task.step for task in source.list_tasks() if task.name == "poll_pacemaker")
+
+    with contain_errors(store, "check_services"), contain_errors(store, "query_scheduler"):
+        poll()
+        assert not store.peek().services.error
+        monkeypatch.setattr(StoppedClock, "monotonic", lambda _: NOW + 60)
+        poll()
+
+        assert store.peek().services.error == "no result within 15 s"
+        assert store.peek().forecast.placements["eip"].reason == "no result within 45 s"
