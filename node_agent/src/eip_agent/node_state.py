@@ -325,10 +325,12 @@ class Forecast:
     Attributes:
         placements: The prediction for each watched resource.
         checked_at: When the predictions were last known to be current.
+        health_problems: This node's `ClusterView.health_problems` when they were made.
     """
 
     placements: Mapping[str, Placement] = dataclasses.field(default_factory=dict)
     checked_at: float = NEVER
+    health_problems: tuple[str, ...] = ()
 
 
 class Reason(NamedTuple):

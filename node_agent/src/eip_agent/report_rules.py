@@ -293,6 +293,9 @@ def get_placement(snapshot: NodeState, resource: str) -> Placement:
     is_expired = snapshot.now - snapshot.forecast.checked_at > PLACEMENT_MAX_AGE_SECONDS
     if placement is None or is_expired or state not in SETTLED_STATES:
         return Placement()
+    was_healthy = not snapshot.forecast.health_problems
+    if placement.could_run and was_healthy and snapshot.pacemaker.health_problems:
+        return Placement()  # The arbiter would conclude that Pacemaker tolerates the red health.
     code, observed = placement.reason_code, snapshot.services.get(resource).inactive_reason
     if code in (ReasonCode.RESOURCE_MISSING, ReasonCode.RESOURCE_DISABLED):
         is_confirmed = observed and observed.code is code and not snapshot.services.error

@@ -56,3 +56,9 @@ def test_reason_that_suppresses_an_alert_is_observed_and_not_predicted(code: Rea
 def test_prediction_for_standby_mode_is_omitted_once_the_node_is_online() -> None:
     placement = Placement(False, reason_code=ReasonCode.NODE_STANDBY)
     assert build_entry(forecast__placements={"eip": placement}) == STOPPED
+
+
+def test_positive_prediction_from_before_the_node_turned_red_is_omitted() -> None:
+    red = {"pacemaker__health_problems": ("red",)}
+    assert build_entry(**red) == STOPPED
+    assert build_entry(**red, forecast__health_problems=("red",)).could_run

@@ -123,7 +123,9 @@ class ForecastUpdater:
         # Use Pacemaker's name for this node, which can differ from the host name.
         settings = dataclasses.replace(self._settings, node_name=snapshot.node_name)
         placements, started_at = self._predict(settings, holders), snapshot.now
-        self._store.update(forecast=Forecast(placements, checked_at=started_at))
+        self._store.update(
+            forecast=Forecast(placements, started_at, snapshot.pacemaker.health_problems)
+        )
         stable_seconds = started_at - self._changed_at
         if stable_seconds < _FOLLOW_UP_SECONDS:
             self._due_at = self._changed_at + _FOLLOW_UP_SECONDS
