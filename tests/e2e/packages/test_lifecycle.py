@@ -115,8 +115,9 @@ def test_upgrade_keeps_settings_and_state_and_is_the_only_step_that_restarts(
     [
         (CONFIG, "[agent]\nhealth_units = chronyd.service\n"),
         ("/etc/systemd/system/eip-agent.service.d/a.conf", "Environment=EIP_AGENT_HEALTH_TCP=a:1"),
+        ("/etc/systemd/system/eip-agent.service", "EnvironmentFile=-/etc/agent.env"),
     ],
-    ids=["file", "environment"],
+    ids=["file", "environment", "environment file"],
 )
 def test_upgrade_is_refused_while_a_health_setting_exists(
     machine: OverlayContainer,
@@ -131,6 +132,7 @@ def test_upgrade_is_refused_while_a_health_setting_exists(
     install(machine, manager, packages)
     machine.path(path).parent.mkdir(parents=True, exist_ok=True)
     machine.path(path).write_text(text)
+    machine.path("/etc/agent.env").write_text("EIP_AGENT_HEALTH_TCP=a:1\n")
     machine.pop_systemctl_calls()
     manifest = machine.path("/usr/lib/eip-agent/files")
     changed_at = manifest.stat().st_ctime_ns
