@@ -108,6 +108,5 @@
     n1: {resources: {eip: started for 60 s with nginx stopped}, failing: [red]}
     n2: {resources: {eip: starting for 20 s}, awaiting: [eip], challenging_for: 20 s, failing: [red]}
   addresses: {eip: {holder: n1, granted: 60 s ago}}
-  near_miss_of: R061
   expect: {rule: R999, kind: keep}
-  message: ""
+  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 11.0 s left to report"
