@@ -187,7 +187,8 @@ def get_status(agent: Agent) -> ClusterStatus | None:
 
 def get_pending_cleanups(agent: Agent) -> list[str]:
     """Return the resources whose refused start the agent still has to clean up."""
-    return agent._source.list_pending_cleanups()
+    source: Any = agent._source
+    return list(source._cleanup.resources)
 
 
 DIGEST_OUTCOMES = {"canceled": "cancelled", "removed": "forgotten"}

@@ -38,7 +38,6 @@ from eip_agent.log import CallStatus, Logger
 from eip_agent.node_state import NEVER, LastAction, NodeState
 from eip_agent.ownership import Decision
 from eip_agent.resources import ResourceStateMachine
-from eip_agent.source import RoleSource
 from eip_agent.state_store import StateStore
 from eip_agent.system import get_peer_credentials, read_until
 
@@ -232,11 +231,10 @@ class RequestHandler:
         reporter: Reporter,
         publisher: Publisher,
         resources: ResourceStateMachine,
-        source: RoleSource,
     ) -> None:
         self._store, self._settings = store, settings
         self._reporter, self._publisher = reporter, publisher
-        self._resources, self._source = resources, source
+        self._resources = resources
 
     def handle(
         self, request: Mapping[str, Any], is_connected: ConnectionCheck
@@ -418,7 +416,7 @@ class RequestHandler:
                 name: _format_last_action(action) for name, action in snapshot.last_actions.items()
             },
             # The resources whose refused start or lost IP still needs a cleanup in Pacemaker.
-            "refused_starts": self._source.list_pending_cleanups(),
+            "refused_starts": sorted(snapshot.pending_cleanups),
         }
 
 

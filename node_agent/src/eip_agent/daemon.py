@@ -233,7 +233,6 @@ class Agent:
             reporter=self._reporter,
             publisher=self._publisher,
             resources=ResourceStateMachine(store, settings, self._reporter, self._source),
-            source=self._source,
         )
         self._server = environment.listen(handler.handle)
         self._exporter = _build_exporter(store, settings, self._clock)

@@ -47,9 +47,6 @@ class RoleSource(Protocol):
         The monitor action waits for this method. The caller does not hold the `StateStore` lock.
         """
 
-    def list_pending_cleanups(self) -> list[str]:
-        """Return the resources that were passed to `on_failure` and still need a cleanup."""
-
     def get_request_progress(self) -> RequestProgress | None:
         """Return the progress of an operator's request to fail over to this node, if any."""
 

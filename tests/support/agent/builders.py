@@ -163,7 +163,6 @@ def build_request_handler(
         reporter=reporter,
         publisher=SimpleNamespace(),  # type: ignore[arg-type]
         resources=kind(store, Settings(), reporter, source),
-        source=source,
     )
 
 

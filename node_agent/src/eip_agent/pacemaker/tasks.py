@@ -224,10 +224,6 @@ class PacemakerSource:
             self._merge_bans.restrict(snapshot, resource, peers)
             self._store.cluster_wake.set()
 
-    def list_pending_cleanups(self) -> list[str]:
-        """Return the resources whose failure, recorded by `on_failure`, is not cleared yet."""
-        return self._cleanup.resources
-
     def _poll_pacemaker(self) -> float:
         """Poll Pacemaker, and return the seconds until the next poll."""
         delay_seconds = self._monitor.poll_pacemaker()
