@@ -13,7 +13,7 @@ import inspect
 import logging
 from functools import cache
 from pathlib import Path
-from typing import Literal
+from typing import Any, Literal
 
 import yaml
 from eip_agent.aws.client import FUNCTION_TIMEOUT_SECONDS, AwsClock, CredentialProvider, Credentials

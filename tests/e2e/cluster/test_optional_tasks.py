@@ -129,6 +129,9 @@ def test_power_loss_fails_over_while_every_optional_task_fails(env: Environment)
     cluster, (active, standby) = env.cluster, wait_for_both_nodes(env)
     cluster.run(standby, ["sh", "-c", f'printf %s "$0" >> {DAEMON}', PLANTED_ERRORS])
     restart_agent_with_errors(cluster, standby, OPTIONAL_TASKS)
+    for command in ("status", "doctor"):
+        output = cluster.run(standby, ["eip-agent", command], check=False).stdout
+        assert "task check_services is failing" in " ".join(output.split())
 
     assert_power_loss_fails_over(env, active, standby)
 

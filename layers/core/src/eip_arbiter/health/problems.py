@@ -426,8 +426,7 @@ class _ProblemFinder:
             advice = "Check the resources setting of its agent"
             reason = f"does not report the state of {resource}. {advice}"
         elif reason is None and reported.missing_service and reported.missing_service.is_unknown:
-            advice = "To see its agent's error, run eip-agent status there"
-            reason = f"cannot determine whether the service of {resource} is running. {advice}"
+            reason = f"cannot determine whether the service of {resource} is running"
         elif reason is None and reported.could_run is False and not context.request_address.request:
             suffix = readiness.format_pacemaker_reason(reported)
             reason = f"has the floating IP but cannot keep running {resource}{suffix}"

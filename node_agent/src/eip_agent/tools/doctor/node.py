@@ -118,6 +118,8 @@ def check_agent(agent_status: AgentStatus) -> Iterator[Finding]:
     for message in describe_problems(agent_status, "cache_writes"):
         remediation = "Check that `state_dir` is writable and has free space. Break-glass needs it."
         yield warning(check, message, remediation)
+    for task, error in agent_status.get("task_errors", {}).items():
+        yield warning(check, f"the task {task} is failing: {error}", "Run: journalctl -u eip-agent")
     # `links` maps the Corosync ID of each other node to whether that node is reachable.
     links = agent_status.get("links") or {}
     unreachable_ids = sorted(node_id for node_id, is_up in links.items() if not is_up)
