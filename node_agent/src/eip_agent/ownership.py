@@ -405,7 +405,7 @@ def _must_yield_to_predecessor(snapshot: NodeState, address: AddressStatus) -> b
         is_stuck
         and is_view_current(snapshot)
         and not resources.blocked.issuperset(snapshot.services.get(resource).parts)
-        and bool(peers)
+        and bool(peers - find_lost_peers(snapshot))
     )
 
 

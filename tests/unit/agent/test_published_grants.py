@@ -110,6 +110,7 @@ def test_monitor_yields_to_a_peer_with_a_newer_grant(changes: Changes, is_lost: 
         pytest.param({"imds__public_ips": (IP,)}, False, id="IP has arrived"),
         pytest.param({"imds__public_ips": None}, False, id="IMDS does not respond"),
         pytest.param({"pacemaker__resources__running_on": {}}, False, id="peer is stopped"),
+        pytest.param({"pacemaker__membership__lost": {"n2"}}, False, id="peer is unreachable"),
     ],
 )
 def test_monitor_yields_to_the_previous_holder_if_the_move_is_stuck(

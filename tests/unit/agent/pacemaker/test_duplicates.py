@@ -248,3 +248,11 @@ def test_hidden_fail_count_of_a_discarded_start_is_cleaned_up_once_without_aws(
 
     assert pacemaker.calls == ["--cleanup --resource eip --node n1"]
     assert not cleanup.resources
+
+
+def test_node_removes_its_own_ban_if_it_keeps_the_ip_after_all() -> None:
+    changes = active(n1="started", n2="started") | STARTED | BANNED
+    confirmed = {"arbiter__status": status(ME), "arbiter__read_at": 0.0}
+
+    assert Agent(BUSY).run([1], changes | confirmed) == (1, [REMOVE_BAN])
+    assert Agent(BUSY).run([60], changes | confirmed) is None

@@ -12,13 +12,14 @@ created it. docs/internals/merge.md has the reasons for each rule.
 
 from __future__ import annotations
 
+import math
 import xml.etree.ElementTree as ET
 from collections.abc import Collection
 from dataclasses import dataclass
 
 from eip_agent.log import Logger
 from eip_agent.node_state import NEVER, NodeState
-from eip_agent.ownership import is_view_current
+from eip_agent.ownership import decide_monitor, is_view_current
 from eip_agent.pacemaker.actions.ban_xml import (
     BAN_LIFETIME_SECONDS,
     build_merge_ban,
@@ -94,7 +95,11 @@ class MergeBans:
         for key in snapshot.resources.merge_bans:
             self._tracked.setdefault(key, _TrackedBan(snapshot.now, snapshot.now))
         for (resource, node), ban in sorted(self._tracked.copy().items()):
-            if reason := self._explain_end(snapshot, resource, node):
+            if node == snapshot.node_name and _is_holder(snapshot, resource):
+                # This node was about to give way, but the probe did not confirm a loss. The ban
+                # would stop the service here as soon as the other instance is gone.
+                self._remove(resource, node, "this node keeps the IP", ends_duplicate=True)
+            elif reason := self._explain_end(snapshot, resource, node):
                 self._remove(resource, node, reason)
             elif snapshot.now - ban.renewed_at >= _RENEWAL_SECONDS:
                 command = build_patch_command(
@@ -140,10 +145,13 @@ class MergeBans:
         is_idle = ban.idle_since is not None and snapshot.poll.read_at > ban.idle_since
         return is_idle or snapshot.now - ban.removable_since >= MAX_WAIT_SECONDS
 
-    def _remove(self, resource: str, node: str, reason: str) -> None:
+    def _remove(
+        self, resource: str, node: str, reason: str, *, ends_duplicate: bool = False
+    ) -> None:
         xpath = f"//rsc_location[@id='{get_merge_ban_id(resource, node)}']"
         command = ["cibadmin", "--delete-all", "--force", "--xpath", xpath]
-        result = self._writer.write(f"end of the merge ban of {resource}", command)
+        change = f"end of the merge ban of {resource}"
+        result = self._writer.write(change, command, ends_duplicate=ends_duplicate)
         if result.is_postponed:
             return
         self._written_at = self._system.monotonic()
@@ -158,6 +166,13 @@ class MergeBans:
         # A promotable clone must keep its replica on the banned node.
         others = [name for name in follows if name not in snapshot.resources.promotable]
         return build_merge_ban(resource, node, others, now=self._system.time())
+
+
+def _is_holder(snapshot: NodeState, resource: str) -> bool:
+    """Return True if the resource runs here, and a recent status confirms that it should."""
+    action = snapshot.last_actions.get(resource)
+    is_started = action is not None and action.state == "started"
+    return is_started and decide_monitor(snapshot, resource, math.inf).outcome == "holds"
 
 
 def _has_reached_arbiter(snapshot: NodeState, node: str, since: float) -> bool:
