@@ -197,3 +197,11 @@ def test_refusal_ends_when_holder_is_reachable_even_if_a_third_node_is_dead(hold
         )
         == "free"
     )
+
+
+@pytest.mark.parametrize(("throttled", "reason"), [(False, "ec2"), (True, None)])
+def test_earlier_denial_does_not_stop_a_running_service_while_ec2_throttles(
+    throttled: bool, reason: str | None
+) -> None:
+    at = address(**MOVING, denied_term=7, throttled=throttled)
+    assert get_reply_reason(snapshot(standing_by(1), claiming(state="started"), at=at)) == reason

@@ -184,6 +184,9 @@ class _ReplyBuilder:
         # the IP. So a denial counts only if there is no sign that the holder has the IP.
         is_in_metadata = address.ip in (self.report.public_ips or ())
         might_have_ip = is_in_metadata or address.interface_id == self.node.interface_id
+        # While EC2 throttles the calls, neither the denial nor the IP's stored location is known to
+        # be current. That is not enough evidence to stop a running service.
+        might_have_ip |= address.throttled and self.resource.state == "started"
         is_denied = address.is_denied and not might_have_ip
         wants_ip = (
             self.resource.claim is not None or self.resource.state in liveness.CLAIMING_STATES
