@@ -199,9 +199,9 @@ class _TimelineHandler(logging.Handler):
     """Passes each line to the simulated process that logged it, since all agents share loggers."""
 
     def emit(self, record: logging.LogRecord) -> None:
-        if record.msg == "Traceback":
-            raise AssertionError("an optional task raised an unexpected exception")
         process = getattr(getcurrent(), "process", None)
+        if process is not None and record.msg == "Traceback":
+            raise AssertionError("an optional task raised an unexpected exception")
         if process is not None and process.log is not None:
             process.log(format_record(record))
 
