@@ -48,7 +48,7 @@ def test_alarm_links_to_its_own_section(name: str) -> None:
 
 def test_quoted_alert_text_appears_in_the_source_code() -> None:
     source = "".join(
-        path.read_text() for folder in MESSAGE_SOURCES for path in (ROOT / folder).glob("*.py")
+        path.read_text() for folder in MESSAGE_SOURCES for path in (ROOT / folder).rglob("*.py")
     )
     tables = re.findall(r"\| Alert text \|.*?\n\n", RUNBOOK, flags=re.DOTALL)
     cells = [row.split(" | ")[0] for table in tables for row in table.splitlines()]

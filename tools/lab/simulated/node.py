@@ -24,11 +24,12 @@ from tools.lab.simulated.output import INSTANCE_ATTRIBUTE, NOT_CONNECTED_XML
 from tools.lab.simulated.plan import Role
 
 # Like the real commands, a fake that changes the cluster returns only when the change is visible.
+# If the lab is killed, no process would ever end that wait.
 _SUBMIT_REQUEST = """request=$(mktemp "$node_dir/requests/.XXXXXX")
 printf '%s\\n' "$@" > "$request"
 queued=$node_dir/requests/$(basename "$request" | tr -d .)
 mv "$request" "$queued"
-while [ -e "$queued" ]; do sleep 0.02; done
+while [ -e "$queued" ] && kill -0 "$lab_pid" 2>/dev/null; do sleep 0.02; done
 exit 0
 """
 _FAKE_COMMANDS = {
@@ -126,7 +127,7 @@ class SimulatedNode:
             (self.folder / subfolder).mkdir(parents=True, exist_ok=True)
         for name, body in _FAKE_COMMANDS.items():
             script = self.folder / "bin" / name
-            script.write_text(f"#!/bin/sh\nnode_dir='{self.folder}'\n{body}")
+            script.write_text(f"#!/bin/sh\nnode_dir='{self.folder}'\nlab_pid={os.getpid()}\n{body}")
             script.chmod(0o755)
         self.write_offline_output()
         self.write_output("quorumtool", "")
