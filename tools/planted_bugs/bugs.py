@@ -101,8 +101,8 @@ BUGS = (
         id="D6",
         name="The quorum device's vote moves while Corosync may still count it",
         file=f"{_ARBITER}/decision/quorum_device.py",
-        original="context.now_ms - last_report.received_at_ms >= VOTE_EXPIRY_MS",
-        faulty="context.now_ms - last_report.received_at_ms >= 20_000",
+        original="context.now_ms - renewed_at_ms >= VOTE_EXPIRY_MS",
+        faulty="context.now_ms - renewed_at_ms >= 20_000",
         test=f"{_SAFETY}::test_vote_of_an_unreachable_node_moves_only_after_30_seconds",
     ),
     Bug(
@@ -314,8 +314,8 @@ BUGS = (
         id="V1",
         name="The arbiter reassigns the vote before its lease has expired",
         file=f"{_ARBITER}/decision/quorum_device.py",
-        original="last_report.received_at_ms >= VOTE_EXPIRY_MS",
-        faulty="last_report.received_at_ms >= VOTE_EXPIRY_MS / 3",
+        original="renewed_at_ms >= VOTE_EXPIRY_MS",
+        faulty="renewed_at_ms >= VOTE_EXPIRY_MS / 3",
         test=f"{_LEASE}::test_vote_moves_only_after_the_lease_of_an_isolated_voter_has_expired[freeze]",
     ),
     Bug(

@@ -223,3 +223,22 @@ def test_vote_of_an_unreachable_node_moves_only_after_30_seconds(
     for at_ms in (1_000, 29_900):
         assert nodes_with_the_vote(at_ms=at_ms) == ["n1"], at_ms
     assert nodes_with_the_vote(at_ms=30_100) == ["n2"]
+
+
+def test_delayed_report_of_a_dead_node_does_not_extend_its_vote(
+    cluster: Cluster, local: LocalArbiter
+) -> None:
+    partitioned = Ballot(ring=12, last_full_ring=8)
+    local.wait(30)  # A new table gives no vote.
+    local.deliver(cluster.runs("n1", lost=("n2",), ballot=partitioned, next_report_within_ms=1_000))
+    died_at_ms = local.now_ms
+    delayed = cluster.runs("n1", lost=("n2",), ballot=partitioned, next_report_within_ms=1_000)
+    local.wait(20)
+    local.arbiter.on_report(delayed, died_at_ms)
+
+    for seconds, expected in ((1, "n1"), (8.9, "n1"), (0.2, "n2")):
+        local.wait(seconds)
+        report = cluster.stands_by("n2", lost=("n1",), ballot=partitioned)
+        suspect = Suspect("n1", local.now_ms - died_at_ms)
+        local.deliver(replace(report, suspects=(suspect,)), after_seconds=0)
+        assert cluster.snapshot.vote_holder == cluster.instance(expected)

@@ -8,7 +8,7 @@ The *voter* is the node that has the vote and casts it in Corosync. A *requester
 is requesting the vote. The *holder* is the node that has the floating IPs.
 
 1. The vote is a lease. It ends by the voter's own later report, or `VOTE_EXPIRY_MS` after the
-   voter's last report. Nothing else ends it, because nothing else stops the voter from casting it.
+   voter sent its last report. Nothing else stops the voter from casting it.
 2. Only confirmed members take part, unless no member can be running.
 3. A free vote goes to the holder. The other node gets it if the holder is shut down, if an operator
    requests that, or if the `rules` module would grant that node the IPs.
@@ -138,8 +138,8 @@ def _continue_lease(
 ) -> Vote | None:
     """Return the voter's updated vote, or None if the lease has ended or there is no voter."""
     vote, voter = state.votes.get(state.vote_holder), state.nodes.get(state.vote_holder)
-    last_report = (voter and voter.report) or state.tombstones.get(state.vote_holder)
-    if not vote or (last_report and context.now_ms - last_report.received_at_ms >= VOTE_EXPIRY_MS):
+    renewed_at_ms = _find_last_renewal(state)
+    if not vote or (renewed_at_ms is not None and context.now_ms - renewed_at_ms >= VOTE_EXPIRY_MS):
         return None
     # A voter that no longer takes part cannot be trusted to return the vote. The arbiter stops
     # answering its ballots, and waits until the last lease has expired.
@@ -159,6 +159,18 @@ def _continue_lease(
         return vote
     vote_state = RECALLED if _should_recall_vote(context, voter, vote, requesters) else GRANTED
     return vote._replace(state=vote_state, ring=ballot.ring, votes_returned=ballot.votes_returned)
+
+
+def _find_last_renewal(state: ClusterState) -> int | None:
+    """Return the latest time at which the voter can have renewed its lease, or None if unknown.
+
+    A node counts its lease from the time at which it sent a report. If the arbiter counted from the
+    arrival, the delayed reports of a dead node would keep the vote from the surviving node.
+    """
+    voter, tombstone = state.nodes.get(state.vote_holder), state.tombstones.get(state.vote_holder)
+    if voter and voter.report:
+        return voter.report.sent_at_ms
+    return tombstone.received_at_ms if tombstone else None
 
 
 def _give_free_vote(
@@ -205,7 +217,7 @@ def _find_requesters(state: ClusterState, now_ms: int) -> list[Node]:
     return [
         node
         for node in reporting
-        if node.report and now_ms - node.report.received_at_ms < VOTE_EXPIRY_MS
+        if node.report and now_ms - node.report.sent_at_ms < VOTE_EXPIRY_MS
         if node.ballot.needs_vote
         and (node.ballot.ring > last_full_ring or not node.ballot.last_full_ring)
     ]
