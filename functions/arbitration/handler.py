@@ -26,7 +26,7 @@ def check_outages(state: ClusterState, may_retry: bool) -> None:
     """Send the cluster's DOWN alerts and their resolutions."""
     # These modules are imported after the first report, so that they do not delay its move.
     from eip_arbiter.aws.fleet_store import DynamoDbFleetStore  # noqa: PLC0415
-    from eip_arbiter.reconciler.alerts import AlertSender  # noqa: PLC0415
+    from eip_arbiter.reconciler.delivery import AlertSender  # noqa: PLC0415
 
     fleet_store = DynamoDbFleetStore(app.dynamodb, app.settings.table_name)
     sender = AlertSender(arbiter, fleet_store)

@@ -16,7 +16,7 @@ from eip_arbiter.arbitration.notifications import (
     PROBLEM_RESOLVED,
     Notification,
 )
-from eip_arbiter.reconciler.alerts import MAX_UNSENT_ALERTS, SEND_LEASE_MS, AlertSender
+from eip_arbiter.reconciler.delivery import MAX_UNSENT_ALERTS, SEND_LEASE_MS, AlertSender
 from eip_contract.report import MissingService, NodeReport, ResourceState
 
 from tests.support.cluster_driver import Cluster

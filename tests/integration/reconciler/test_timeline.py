@@ -6,7 +6,7 @@ import re
 
 import pytest
 from eip_arbiter.health.models import TIMELINE_SLOTS, Timeline
-from eip_arbiter.reconciler.alerts import AlertSender
+from eip_arbiter.reconciler.delivery import AlertSender
 from eip_arbiter_cli import output
 
 from tests.support.builders import NOW

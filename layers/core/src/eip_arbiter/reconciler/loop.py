@@ -67,7 +67,8 @@ from eip_arbiter.ports import (
     TagScan,
     Telemetry,
 )
-from eip_arbiter.reconciler.alerts import AlertSender, CheckStore, update_alerts
+from eip_arbiter.reconciler.alerts import update_alerts
+from eip_arbiter.reconciler.delivery import AlertSender, CheckStore
 from eip_arbiter.text import format_duration
 
 MINUTE_MS = 60_000
