@@ -11,12 +11,12 @@ from eip_contract.report import Duplicate, ResourceState
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import Node
 from eip_arbiter.health.models import Ec2Findings
-from eip_arbiter.health.outages import Repair
 from eip_arbiter.health.readiness import (
     get_reported_resource,
     list_standby_nodes,
     unreachable_reason,
 )
+from eip_arbiter.health.remediation import Repair
 from eip_arbiter.text import defang_links
 
 

@@ -1,27 +1,20 @@
-"""Detect that the service of a floating IP is down, and suggest how to repair it or a node.
+"""Detect that the service of a floating IP is down.
 
 `health.readiness` defines the terms.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, NamedTuple
 
 from eip_contract.report import OUTAGE_GRACE_MS, ReasonCode
-from eip_contract.validation import SUBJECT_PATTERN
 
-from eip_arbiter.decision import liveness, rules
+from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import Node
 from eip_arbiter.health.models import Ec2Findings
 from eip_arbiter.health.readiness import (
-    OVERRIDDEN_BY_FORCE,
-    Readiness,
     format_pacemaker_reason,
-    get_holder_resource,
     get_reported_resource,
     is_resource_uncreated,
     is_split_from_holder,
@@ -30,57 +23,10 @@ from eip_arbiter.health.readiness import (
     not_ready_reason,
     unreachable_reason,
 )
-from eip_arbiter.ports import TAG_CLUSTER, UNAUTHORIZED
-from eip_arbiter.text import defang_links, format_age, sanitize
+from eip_arbiter.text import format_age, sanitize
 
 DESCRIBE_LAG_MS = 60_000
 """How long after a move EC2 and the instance metadata might still show the IP's old location."""
-_CLEAR_BAN = (
-    "resource {subject} is banned from {node}",
-    "crm_resource --clear --resource {subject} --node {node_argument}",
-)
-_REPAIRS: Mapping[ReasonCode | None, tuple[str, str]] = {
-    ReasonCode.RESOURCE_FAILED: (
-        "resource {subject} failed on {node}",
-        "crm_resource --cleanup --resource {subject}",
-    ),
-    ReasonCode.BANNED_BY_COMMAND: _CLEAR_BAN,
-    ReasonCode.DEPENDENCY_BANNED_BY_COMMAND: _CLEAR_BAN,
-    ReasonCode.BANNED_BY_CONSTRAINT: (
-        "delete the constraint if it is unintended (with crmsh: crm configure delete {subject})",
-        "pcs constraint delete {subject}",
-    ),
-    ReasonCode.RESOURCE_BLOCKED: (
-        "stop the blocked resource manually first",
-        "crm_resource --cleanup",
-    ),
-    ReasonCode.MAINTENANCE_MODE: (
-        "end maintenance mode when the work is finished",
-        "crm_attribute --name maintenance-mode --delete",
-    ),
-    ReasonCode.NODE_MAINTENANCE: (
-        "end the maintenance of {node} when the work is finished",
-        "crm_attribute --node {node_argument} --name maintenance --delete",
-    ),
-}
-"""Templates for the advice and the command, for each reason code that has a known fix.
-
-Pacemaker's own tools are preferred, because a cluster has either pcs or crmsh.
-"""
-
-
-class Repair(NamedTuple):
-    """A fix that the API function cannot apply, so that an operator must run it in a shell.
-
-    Attributes:
-        advice: Sentences that state where to run the command, or which IAM permission it needs.
-        command: The shell command.
-        needs_region: True for an `aws` command, which does not have its `--region` option yet.
-    """
-
-    advice: str
-    command: str
-    needs_region: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,9 +62,6 @@ def describe_switchover_blocker(context: RuleContext, target: Node) -> str | Non
     return next((outage.reason for outage in outages if outage), None)
 
 
-# Outages and their remediation.
-
-
 def find_outage(context: RuleContext, findings: Ec2Findings) -> Outage | None:
     """Return the IP's current outage, or None if the IP is being served or might be.
 
@@ -140,7 +83,7 @@ def find_outage(context: RuleContext, findings: Ec2Findings) -> Outage | None:
     # resource agent still moves the IP. The IP has no holder then, which is not an outage.
     if context.holder is None and context.is_paused:
         return None
-    outage = _find_node_outage(context, node) or _find_address_outage(context, findings)
+    outage = _find_node_outage(context, node) or find_address_outage(context, findings)
     return outage or _find_service_outage(context, node)
 
 
@@ -204,7 +147,7 @@ def _find_node_outage(context: RuleContext, node: Node) -> Outage | None:
     return Outage(f"{node.name} {reason}", since_ms, is_confirmed=bool(peer_reports))
 
 
-def _find_address_outage(context: RuleContext, findings: Ec2Findings) -> Outage | None:
+def find_address_outage(context: RuleContext, findings: Ec2Findings) -> Outage | None:
     """Return an outage if the IP is not on the node that should serve it, or else None."""
     address = context.address
     ip, holder_name = address.ip, context.node_name(address.holder)
@@ -266,178 +209,5 @@ def _find_service_outage(context: RuleContext, node: Node) -> Outage | None:
         verb = "has" if missing.state == "failed" else "is"
         fact = f"{sanitize(missing.resource)} {verb} {missing.state} there"
         suffix = format_pacemaker_reason(reported) if reported.could_run is False else ""
-        advice = f". To find the cause, run crm_resource --why and crm_simulate -Ls on {node.name}"
-        suffix += "" if _find_node_command(context, node) else advice
         return Outage(f"{node.name} has the floating IP, but {fact}{suffix}", since_ms)
     return None
-
-
-def explain_no_takeover(context: RuleContext, readiness: Readiness) -> list[str]:
-    """Return messages that explain why no standby node has taken over during an outage."""
-    messages = []
-    for node in list_standby_nodes(context):
-        reason = readiness.node_reasons.get(node.instance_id)
-        if _is_requesting_ip(context, node) and context.is_paused:
-            reason = "cannot get the floating IP because the cluster is paused"
-        elif context.is_claiming(node) and not reason:
-            is_running = get_reported_resource(context, node).state == "started"
-            reason = f"is {'running' if is_running else 'starting'} {context.address.resource}"
-        messages += [f"{node.name} {reason}"] if reason else []
-    # `readiness.reason` applies to the failover as a whole. It is added only if no move is in
-    # progress, because during a move it would repeat the reason for the outage.
-    has_general_reason = readiness.verdict == "no" and readiness.reason and not context.is_moving
-    return [*messages, readiness.reason] if has_general_reason else messages
-
-
-def suggest_remediation(context: RuleContext, findings: Ec2Findings) -> dict[str, Any]:
-    """Return the API request that operators should send during an outage.
-
-    The request omits the cluster ID. The action is "resume" or "failover" if that would end the
-    outage, and "status" if recovery is already in progress. Otherwise it is "doctor", which runs
-    diagnostics.
-    """
-    is_ip_misplaced = _find_address_outage(context, findings) is not None
-    standbys = list_standby_nodes(context)
-    is_ip_requested = any(_is_requesting_ip(context, node) for node in standbys)
-    if context.is_paused and (is_ip_misplaced or is_ip_requested):
-        return {"action": "resume"}
-    nodes = [*standbys, context.holder] if context.holder else standbys
-    is_starting = any(
-        context.resource_state(node) == "starting" and not unreachable_reason(context, node)
-        for node in nodes
-    )
-    if is_ip_misplaced or is_starting or context.request_address.request:
-        return {"action": "doctor" if is_ip_misplaced else "status"}
-    # If Pacemaker keeps the IP on a node without its service, the predictions omit the stopped
-    # resource. Nothing then shows that a forced failover would start it.
-    reported = get_holder_resource(context)
-    if reported.missing_service and reported.could_run is not False:
-        return {"action": "doctor"}
-    # Sort the ready nodes first, because an operator might have excluded the others on purpose.
-    nodes.sort(key=lambda node: bool(not_ready_reason(context, node)))
-    target = next((node for node in nodes if _can_force_failover(context, node, findings)), None)
-    if target is None:
-        return {"action": "doctor"}
-    # The target's name is used only if it is unique and has no dot. Otherwise, the instance ID is
-    # used. Email and chat programs might display a name with a dot as a link.
-    is_name_usable = len(context.state.find_nodes(target.name)) == 1 and "." not in target.name
-    selector = {"resource": context.address.resource} if len(context.state.addresses) > 1 else {}
-    name = target.name if is_name_usable else target.instance_id
-    return {"action": "failover", "target": name, "force": True, **selector}
-
-
-def _is_requesting_ip(context: RuleContext, node: Node) -> bool:
-    """Return True if the node is reachable and needs the IP to start or run the service.
-
-    A node also counts if its start failed and Pacemaker still bans the resource from the node
-    because of that failure. The report's `claim` field stays set during such a ban.
-    """
-    return not unreachable_reason(context, node) and (
-        context.is_claiming(node) or get_reported_resource(context, node).claim is not None
-    )
-
-
-def _can_force_failover(context: RuleContext, node: Node, findings: Ec2Findings) -> bool:
-    """Return True if a forced failover to the node is safe to recommend and likely to work."""
-    reported = get_reported_resource(context, node)
-    if (
-        unreachable_reason(context, node)
-        or rules.target_refusal_reason(context, node, force=True)
-        or (node.report and node.report.health_failures and not reported.could_run)
-        or node.instance_id in findings.dry_run_errors
-        or context.ineligible_reason(node)
-        or context.displaced_elastic_ip(node)
-        or rules.is_group_served_by(context, node)
-    ):
-        return False
-    if reported.reason_code is None:
-        # Without a reason code, recommend the node unless a prediction is negative. A `could_run`
-        # of False rules out this node, and a `next_node` of "" rules out every node.
-        return reported.could_run is not False and reported.next_node != ""
-    return reported.reason_code in OVERRIDDEN_BY_FORCE
-
-
-def find_outage_repair(
-    context: RuleContext, findings: Ec2Findings, remediation: Mapping[str, Any]
-) -> Repair | None:
-    """Return the fix for the cause of an outage, or None if `remediation` is the best advice.
-
-    `remediation` is the result of `suggest_remediation`. Removing the cause is preferred to a
-    forced failover, because it overrides no safety rule.
-    """
-    if remediation["action"] not in ("doctor", "failover"):
-        return None
-    nodes = [context.holder] if context.holder else []
-    # A repaired standby node would not get the IP during a pause, or while the IP is misplaced.
-    if not (context.is_paused or _find_address_outage(context, findings)):
-        nodes += [n for n in list_standby_nodes(context) if not context.ineligible_reason(n)]
-    if "target" in remediation:
-        # The target can serve soon, so do not wait for a boot or change any other standby node.
-        preferred = (context.holder, *context.state.find_nodes(remediation["target"]))
-        nodes = [n for n in nodes if n in preferred and not unreachable_reason(context, n)]
-    # Online nodes come first, because an operator might be working on the others.
-    nodes.sort(key=lambda node: bool(context.unavailable_reason(node)))
-    return next(filter(None, (find_repair(context, node, findings) for node in nodes)), None)
-
-
-def find_repair(context: RuleContext, node: Node, findings: Ec2Findings) -> Repair | None:
-    """Return the fix for the fault that keeps a node from serving, or None if it is unknown."""
-    if liveness.shutdown_state(node) in ("stopping", "stopped"):
-        # If the whole cluster is off, one node alone would not get quorum.
-        nodes = [node] if list_reachable_reports(context) else context.state.verified_nodes.values()
-        ids = {n.instance_id for n in nodes if n is node or liveness.shutdown_state(n) == "stopped"}
-        advice = "the suggested command needs the ec2:StartInstances permission"
-        command = f"aws ec2 start-instances --instance-ids {' '.join(sorted(ids))}"
-        return Repair(advice, command, needs_region=True)
-    # A standby node gets no new dry run until its other faults are fixed. On the holder, the denied
-    # move comes first, because it makes the start of the IP's resource fail.
-    # An outage can be alerted before a dry run shows the error, so the usual error is assumed.
-    assumed_error = UNAUTHORIZED if node is context.holder and context.address.is_denied else None
-    is_denied = findings.dry_run_errors.get(node.instance_id, assumed_error) == UNAUTHORIZED
-    # An overlay IP has no `private_ip_index`, and its permission does not depend on a node's tags.
-    is_denied &= context.address.private_ip_index is not None
-    if is_denied and (node is context.holder or not not_ready_reason(context, node)):
-        advice = (
-            "the arbiter is denied ec2:AssociateAddress, probably because of a missing tag or a "
-            "service control policy. The suggested command needs the ec2:CreateTags permission"
-        )
-        tag = f"Key={TAG_CLUSTER},Value={context.state.cluster_id}"
-        options = f"--tags {tag} --resources {node.instance_id} {node.interface_id}"
-        return Repair(advice, f"aws ec2 create-tags {options}", needs_region=True)
-    advice, command = _find_node_command(context, node) or ("", "")
-    # The instance ID is included because a node chooses its own name.
-    location = f"Run the suggested command as root on {node.name} ({node.instance_id})"
-    return Repair(f"{advice}. {location}", command) if command else None
-
-
-def _find_node_command(context: RuleContext, node: Node) -> tuple[str, str] | None:
-    """Return advice and the command that fixes a node when run on it, or None if there is none.
-
-    The node might be compromised. A command therefore contains no text from a report except names
-    that a shell cannot interpret, that are not options, and that email does not turn into links.
-    """
-    if node.report is None or unreachable_reason(context, node):
-        # A node that its peers have lost has more than a stopped agent.
-        peers = [peer for peer in list_reachable_reports(context) if peer.members]
-        is_lost = any(node.name in p.suspects or node.name not in p.members for p in peers)
-        advice = "if the instance is running, its agent is stopped or cannot reach AWS"
-        is_off = liveness.shutdown_state(node) or (node.report and is_lost)
-        return None if is_off else (advice, "systemctl restart eip-agent")
-    reported = get_reported_resource(context, node)
-    # If a failure with on-fail=standby caused the standby mode, only a cleanup ends it.
-    if node.report.pacemaker_state == "standby" and not reported.failed_resource:
-        return "end standby mode when the node is ready", "crm_standby --delete"
-    if node.report.pacemaker_state == "offline":
-        return "start Pacemaker when the node is ready", "systemctl start pacemaker"
-    code = ReasonCode.RESOURCE_FAILED if reported.failed_resource else reported.reason_code
-    subject = reported.failed_resource or reported.reason_subject
-    values = {"node": node.name}
-    values["node_argument"] = "$(crm_node --name)" if "." in node.name else node.name
-    if SUBJECT_PATTERN.match(subject) and defang_links(subject) == subject:
-        values["subject"] = subject
-    with suppress(KeyError):  # The code has no repair, or its repair needs a usable subject.
-        advice, command = (template.format_map(values) for template in _REPAIRS[code])
-        return advice, command
-    # Only the operator knows which monitor sets the attribute. `crm_mon` hides health attributes.
-    advice = "find the red health attribute, and repair the fault that its monitor detected"
-    return (advice, "cibadmin --query | grep '#health'") if node.report.health_failures else None

@@ -41,6 +41,13 @@ from eip_arbiter.health.models import (
 )
 from eip_arbiter.health.outages import Outage
 from eip_arbiter.health.readiness import is_excluded_on_purpose, unreachable_reason
+from eip_arbiter.health.remediation import (
+    Repair,
+    explain_no_takeover,
+    find_outage_repair,
+    find_repair,
+    suggest_remediation,
+)
 from eip_arbiter.text import build_command, format_age, format_deadline, join_names, sanitize
 
 URGENT_GRACE_MS = 20_000
@@ -321,7 +328,7 @@ class _ProblemFinder:
             message = f"DOWN: no node is serving {label}"
             if not outage.is_confirmed:
                 message = f"DOWN (unconfirmed): no node in {label} is reporting"
-            remediation = outages.suggest_remediation(context, health.findings)
+            remediation = suggest_remediation(context, health.findings)
             # The suggested action is "status" only if recovery is already in progress.
             is_recovering = remediation["action"] == "status"
             # A move is part of the recovery too, until its first attempt has timed out.
@@ -337,10 +344,10 @@ class _ProblemFinder:
                 service,
                 message,
                 outage.reason,
-                *outages.explain_no_takeover(context, health.readiness),
+                *explain_no_takeover(context, health.readiness),
                 severity=CRITICAL,
                 remediation=remediation,
-                repair=outages.find_outage_repair(context, health.findings, remediation),
+                repair=find_outage_repair(context, health.findings, remediation),
                 since_ms=outage.since_ms,
                 is_unconfirmed=not outage.is_confirmed,
                 grace_ms=RECOVERY_GRACE_MS if is_recovering else OUTAGE_GRACE_MS,
@@ -384,9 +391,7 @@ class _ProblemFinder:
             impact = sanitize(
                 f"after a partition, Pacemaker would not stop a duplicate of {member}"
             )
-            repair = outages.Repair(
-                "run the suggested command as root on a node", "eip-agent setup"
-            )
+            repair = Repair("run the suggested command as root on a node", "eip-agent setup")
             yield self._build(
                 "inherited-block", service, message, impact, severity=WARNING, repair=repair
             )
@@ -498,7 +503,7 @@ class _ProblemFinder:
         ]
         if reachable and all(report.pacemaker_state == "maintenance" for _, report in reachable):
             message = "Pacemaker is in maintenance mode and will not fail over"
-            repairs = (outages.find_repair(context, node, Ec2Findings()) for node, _ in reachable)
+            repairs = (find_repair(context, node, Ec2Findings()) for node, _ in reachable)
             repair = next(filter(None, repairs), None)
             yield self._build("maintenance", "", message, severity=WARNING, repair=repair)
         # A node reports `public_ips` as None if the instance metadata service did not respond.
@@ -511,7 +516,7 @@ class _ProblemFinder:
             # This problem hides the node's own problem, so it must offer the fix for that node.
             node = next(node for node in state.verified_nodes.values() if node.name == names[0])
             reason = unreachable_reason(context, node)
-            repair = outages.find_repair(context, node, Ec2Findings()) if reason else None
+            repair = find_repair(context, node, Ec2Findings()) if reason else None
             advice = f"{node.name} {reason}" if repair else f"run eip-agent doctor on {node.name}"
             problem = self._build(
                 "quorum-device", "", message, advice, severity=WARNING, repair=repair
@@ -541,7 +546,7 @@ class _ProblemFinder:
         `reason` is a phrase that follows the node's name. `fields` are other `Problem` attributes.
         """
         context = health.context
-        repair = outages.find_repair(context, node, health.findings)
+        repair = find_repair(context, node, health.findings)
         advice = f"run eip-agent doctor on {node.name} to see how to fix it"
         if unreachable_reason(context, node):
             fields["zone"] = node.zone
@@ -577,7 +582,7 @@ class _ProblemFinder:
         message: str,
         *details: str,
         severity: str = INFO,
-        repair: outages.Repair | None = None,
+        repair: Repair | None = None,
         **fields: Any,
     ) -> Problem:
         """Build a problem from sentence fragments.
