@@ -311,6 +311,9 @@ class Reporter:
             peers=peers,
             absent_peers=tuple(id_ for id_ in peers if id_ not in snapshot.membership.instance_ids),
             unconfigured=snapshot.unconfigured[:MAX_NODES],
+            peers_without_aws=tuple(
+                sorted(snapshot.membership.without_aws - {snapshot.node_name})[:MAX_NODES]
+            ),
             agent_version=__version__,
             corosync_cluster=snapshot.services.cluster_name,
             # The resources whose IP is moved by another resource agent, such as `awseip`.

@@ -20,6 +20,7 @@ from typing import Any, NamedTuple
 
 from eip_contract.reply import Reply
 from eip_contract.report import MissingService, ReasonCode
+from eip_contract.service import ServiceStatus
 from eip_contract.state import UNKNOWN_NODE, AddressStatus, ClusterStatus, NodeStatus
 from eip_contract.validation import NAME_PATTERN
 from eip_contract.vote import Ballot
@@ -57,6 +58,7 @@ class Membership:
         invalid_names: The nodes whose names are not valid in a report. The other fields omit them.
         instance_ids: The EC2 instance IDs that the members' agents published in a node attribute.
         reporting: The members whose reports reach the arbiter, according to a node attribute.
+        without_aws: The members whose reports do not reach the arbiter, by the same attribute.
         grants: By (resource, member), the completed grant that the member's agent has published.
     """
 
@@ -70,6 +72,7 @@ class Membership:
     invalid_names: tuple[str, ...] = ()
     instance_ids: tuple[str, ...] = ()
     reporting: frozenset[str] = frozenset()
+    without_aws: frozenset[str] = frozenset()
     grants: Mapping[tuple[str, str], Grant] = dataclasses.field(default_factory=dict)
 
 
@@ -361,6 +364,9 @@ class Service:
         inactive_reason: Set if the resource does not exist, or if it or a prerequisite is disabled.
         starts_before_promotion: Whether the resource lacks a promotion order.
         inherits_block: The value of `ResourceState.inherits_block`.
+        status: Where the service is running, or None if Pacemaker does not show that. The names of
+            the resources and the duration are added when a report is built.
+        interrupted_since: Since when the service has been interrupted on all members, or None.
     """
 
     parts: tuple[str, ...] = ()
@@ -370,6 +376,8 @@ class Service:
     inactive_reason: Reason | None = None
     starts_before_promotion: bool = False
     inherits_block: str = ""
+    status: ServiceStatus | None = None
+    interrupted_since: float | None = None
 
 
 @dataclass(frozen=True)

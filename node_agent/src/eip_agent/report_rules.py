@@ -20,6 +20,7 @@ import re
 from collections.abc import Mapping
 
 from eip_contract.report import MissingService, NodeReport, ReasonCode, ResourceState
+from eip_contract.service import MAX_SERVICE_ENTRIES, ServiceStatus, keep_valid_name
 from eip_contract.state import SETTLED, AddressStatus
 from eip_contract.validation import NAME_PATTERN, SUBJECT_PATTERN
 from eip_contract.vote import LEASE_MS, Ballot
@@ -31,6 +32,7 @@ from eip_agent.ownership import (
     SETTLED_STATES,
     get_resource_state,
     is_running_on_holder,
+    is_view_current,
 )
 
 NEW_CLAIM_SECONDS = 30.0
@@ -267,8 +269,10 @@ def describe_resource(snapshot: NodeState, resource: str, state: ResourceState) 
         elif state.state != "unknown" and placement.could_run is not False:
             # The prediction may predate the stop. Replace only its explanation.
             code, message = snapshot.poll.stop_reasons.get(resource, (code, message))
-    missing = service.missing
-    if snapshot.services.error and not (missing and missing.is_fault):
+    status = describe_service(snapshot, resource, is_started=state.state == "started")
+    missing = service.missing if snapshot.pacemaker.state in MANAGED_STATES else None
+    has_run = resource in snapshot.last_actions or resource in snapshot.history.fully_started_at
+    if status is None and not (missing and missing.is_fault):
         missing = MissingService(resource, "unknown") if state.state == "started" else None
     return dataclasses.replace(
         state,
@@ -277,9 +281,26 @@ def describe_resource(snapshot: NodeState, resource: str, state: ResourceState) 
         reason=to_report_text(message),
         reason_code=code,
         reason_subject=subject if SUBJECT_PATTERN.match(subject) else "",
-        missing_service=missing if snapshot.pacemaker.state in MANAGED_STATES else None,
+        missing_service=missing,
+        service=status,
+        never_started=state.state == "unknown" and not has_run,
         starts_before_promotion=service.starts_before_promotion,
         inherits_block=service.inherits_block,
+    )
+
+
+def describe_service(
+    snapshot: NodeState, resource: str, *, is_started: bool = True
+) -> ServiceStatus | None:
+    """Return `ResourceState.service`, or None if the last poll or its evaluation has failed."""
+    service = snapshot.services.get(resource)
+    if not (service.status and is_view_current(snapshot)) or snapshot.services.error:
+        return None
+    since, names = service.interrupted_since, tuple(filter(keep_valid_name, service.parts))
+    return dataclasses.replace(
+        service.status,
+        resources=names[:MAX_SERVICE_ENTRIES] if is_started else (),
+        interrupted_for_ms=0 if since is None else max(1, int((snapshot.now - since) * 1000)),
     )
 
 
@@ -306,14 +327,19 @@ def get_placement(snapshot: NodeState, resource: str) -> Placement:
 def extract_significant_fields(report: NodeReport) -> tuple[object, ...]:
     """Return the fields whose change triggers an immediate report.
 
-    Counters, times and message texts are excluded.
+    Counters, times and message texts are excluded. So are the steps of a service's recovery, which
+    would add reports while a failover is in progress.
     """
     return (
         dataclasses.replace(report.pacemaker, dc=None),  # A DC election affects no floating IP.
         tuple(suspect.node_name for suspect in report.suspects),
         tuple(
-            (name, dataclasses.replace(entry, for_ms=0, reason=""))
+            (name, dataclasses.replace(entry, for_ms=0, reason="", service=None))
             for name, entry in sorted(report.resources.items())
+        ),
+        tuple(
+            service and (service.uninterrupted, service.resources, service.is_disabled)
+            for service in (entry.service for entry in report.resources.values())
         ),
         report.pending_claims,  # The resources that wait for their floating IP.
         bool(report.health_failures),

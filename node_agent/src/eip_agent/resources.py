@@ -286,6 +286,8 @@ class ResourceStateMachine:
 
     def _evaluate_monitor(self, snapshot: NodeState, resource: str) -> Decision:
         """Return `lost` if the loss is already recorded; otherwise call `decide_monitor`."""
+        if resource not in snapshot.last_actions:
+            return Decision("holds", "another resource agent has taken over during this monitor")
         # An earlier monitor action may have recorded the loss, even if Pacemaker canceled it.
         if loss_reason := snapshot.last_actions[resource].loss_reason:
             return Decision("lost", loss_reason)

@@ -125,18 +125,20 @@ class StateStore:
             record = dataclasses.replace(getattr(self._state, name), **changes)
             self.update(notify=notify, **{name: record})
 
-    def set_last_action(self, resource: str, action: LastAction) -> None:
+    def set_last_action(self, resource: str, action: LastAction | None) -> None:
         """Record a resource's start or stop, both in memory and in the run directory.
 
-        Earlier IMDS results for the resource are discarded, because they predate the action.
+        Earlier IMDS results for the resource are discarded, because they predate the action. If
+        `action` is None, the resource's record is deleted.
         """
         with self.changed:
-            previous = self._state.last_actions.get(resource, action)
+            previous = self._state.last_actions.get(resource)
             # Only a start sets `claim`, the number of its first report. Copy that number to later
             # actions, because `NodeState.get_reply` still needs it to find the arbiter's reply.
-            if action.claim < previous.claim:
+            if action and previous and action.claim < previous.claim:
                 action = dataclasses.replace(action, claim=previous.claim)
-            actions = {**self._state.last_actions, resource: action}
+            updated = {**self._state.last_actions, resource: action}
+            actions = {name: each for name, each in updated.items() if each}
             try:
                 self.runtime_files.save(actions)
             except OSError as error:

@@ -12,6 +12,7 @@ from itertools import takewhile
 from typing import TYPE_CHECKING
 
 from eip_contract.report import ReasonCode
+from eip_contract.service import ServiceInstance, ServiceStatus
 
 from tests.simulation.product import (
     QUERY_TIMEOUT_SECONDS,
@@ -94,20 +95,32 @@ class FakeTools:
         return view, self._crm_mon_xml(view)
 
     def read_services(self, snapshot: NodeState) -> Services:
-        """Return each resource's group as its service. No part is ever reported as missing."""
+        """Return each resource's group as its service. `Service.missing` is not modeled."""
         if snapshot.poll.crm_mon_xml != self._services_xml:
             self._query("cibadmin", "--query")
             self._services_xml = snapshot.poll.crm_mon_xml
-        return Services({name: self._find_service(name) for name in self._node.resources}, "ha")
+        return Services(
+            {name: self._find_service(snapshot, name) for name in self._node.resources}, "ha"
+        )
 
-    def _find_service(self, name: str) -> Service:
+    def _find_service(self, snapshot: NodeState, name: str) -> Service:
         configuration = self._node.cluster.configuration
         parts = tuple(configuration.group) if name in configuration.group else (name,)
         enabled = tuple(takewhile(lambda part: part not in configuration.disabled, parts))
         reason = None if name in enabled else Reason(ReasonCode.RESOURCE_DISABLED, "")
         if name in configuration.absent or name not in self._node.peer.resources:
             reason = Reason(ReasonCode.RESOURCE_MISSING, "")
-        return Service(parts, enabled, inactive_reason=reason)
+        running_on, instances = snapshot.resources.running_on, []
+        nodes = set(running_on.get(name, ()))
+        if name in snapshot.resources.partially_started:
+            nodes.add(snapshot.node_name)
+        for node in sorted(nodes):
+            stopped = (part for part in parts if node not in running_on.get(part, ()))
+            part = next(stopped, "")
+            state = "stopped" if part in enabled else "disabled" if part else "running"
+            instances.append(ServiceInstance(node, state, part))
+        status = ServiceStatus(tuple(instances), is_disabled=name not in enabled)
+        return Service(parts, enabled, inactive_reason=reason, status=status)
 
     def predict(self, settings: Settings, _holders: Mapping[str, str]) -> dict[str, Placement]:
         """Return the forecast for the cluster's state at the beginning of this call."""

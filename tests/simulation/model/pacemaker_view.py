@@ -91,6 +91,9 @@ def build_view(cluster: Transitions, peer: Peer) -> ClusterView:
             reporting=frozenset(
                 name for name, value in attributes.items() if not value.endswith(UNREACHABLE_SUFFIX)
             ),
+            without_aws=frozenset(
+                name for name, value in attributes.items() if value.endswith(UNREACHABLE_SUFFIX)
+            ),
             online=frozenset(
                 n for n in partition.members if cluster.configuration.state_of(n) == "online"
             ),

@@ -22,6 +22,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Any, NamedTuple
 
+from eip_contract.service import ServiceStatus, read_service_status
 from eip_contract.validation import (
     INSTANCE_ID_PATTERN,
     IPV4_PATTERN,
@@ -71,7 +72,7 @@ MAX_DURATION_MS = 10 * 365 * 86_400_000
 """The longest duration that a report can contain: ten years."""
 MIN_REPORT_INTERVAL_MS, MAX_REPORT_INTERVAL_MS = 100, 300_000
 """The valid range of `NodeReport.next_report_within_ms`."""
-_OPTIONAL_LISTS = ("peers", "absent_peers", "unconfigured", "followed")
+_OPTIONAL_LISTS = ("peers", "absent_peers", "unconfigured", "followed", "peers_without_aws")
 """The lists that a report omits if they are empty."""
 
 
@@ -235,7 +236,8 @@ class ResourceState:
         reason_code: Why `could_run` or `next_node` is negative or unknown.
         missing_service: A part of the service that is not running on this node although the IP's
             resource is, or a disabled resource that keeps the IP's resource stopped. None if there
-            is no such resource. No decision uses it.
+            is no such resource. Unlike `service`, it shows a fault only after a grace period, so
+            the quorum device and the rules for an unhealthy node can act on it.
         reason_subject: The name of the object that keeps the resource off this node, or "" if it is
             unknown. It is a resource for `RESOURCE_FAILED` and for a ban by command, and a
             constraint for `BANNED_BY_CONSTRAINT`.
@@ -245,6 +247,10 @@ class ResourceState:
             partition. No decision uses it.
         inherits_block: The name of a member of the resource's group that inherits
             `multiple-active=block`, or "". It is only for display.
+        service: Where the IP's service is running now. None if the agent cannot observe that, and
+            in the reports of version 0.3.0.
+        never_started: `state` is unknown, and the agent has no record that the resource has run
+            since the node booted.
     """
 
     state: str
@@ -260,6 +266,8 @@ class ResourceState:
     starts_before_promotion: bool = False
     duplicate: Duplicate | None = None
     inherits_block: str = ""
+    service: ServiceStatus | None = None
+    never_started: bool = False
 
     @property
     def failed_resource(self) -> str:
@@ -285,6 +293,8 @@ class ResourceState:
             "starts_before_promotion": self.starts_before_promotion or None,
             "duplicate": duplicate and {**duplicate._asdict(), "nodes": list(duplicate.nodes)},
             "inherits_block": self.inherits_block or None,
+            "service": self.service and self.service.to_detail(),
+            "never_started": self.never_started or None,
         }
         return {name: value for name, value in detail.items() if value is not None}
 
@@ -362,6 +372,8 @@ class NodeReport:
             `awseip`.
         ballot: The state of the node's quorum device, or None if the device is not configured.
         agent_version: The release of the agent, for display. It is "" if the agent omits it.
+        peers_without_aws: The names of the other members whose agents have announced in Pacemaker
+            that their reports do not reach the arbiter.
     """
 
     cluster_id: str
@@ -388,6 +400,7 @@ class NodeReport:
     absent_peers: tuple[str, ...] = ()
     unconfigured: tuple[str, ...] = ()
     agent_version: str = ""
+    peers_without_aws: tuple[str, ...] = ()
 
     @property
     def opens_challenge(self) -> bool:
@@ -405,6 +418,7 @@ class NodeReport:
             "peers": list(self.peers),
             "absent_peers": list(self.absent_peers),
             "unconfigured": list(self.unconfigured),
+            "peers_without_aws": list(self.peers_without_aws),
             "followed": list(self.externally_managed),
             "left": self.is_uninstalled,
             "corosync_cluster": self.corosync_cluster,
@@ -475,6 +489,7 @@ def parse_report(detail: Any) -> NodeReport:
         unconfigured=reader.read_strings("unconfigured", INSTANCE_ID_PATTERN, MAX_NODES),
         corosync_cluster=reader.read_string("corosync_cluster") if has_corosync_cluster else "",
         agent_version=reader.read_string("agent_version") if reader.has("agent_version") else "",
+        peers_without_aws=reader.read_strings("peers_without_aws", NAME_PATTERN, MAX_NODES),
         is_uninstalled=reader.read_boolean("left"),
         externally_managed=reader.read_strings("followed", NAME_PATTERN, MAX_RESOURCES),
         ballot=_read_ballot(reader) if "ballot" in detail else None,
@@ -549,6 +564,8 @@ def _read_resource(resource: FieldReader) -> ResourceState:
         reason_code=None if code is None else ReasonCode.parse(code),
         missing_service=_read_service(resource) if resource.has("missing_service") else None,
         reason_subject=subject,
+        service=read_service_status(resource) if resource.has("service") else None,
+        never_started=resource.has("never_started") and resource.read_boolean("never_started"),
         starts_before_promotion=(
             resource.has("starts_before_promotion")
             and resource.read_boolean("starts_before_promotion")

@@ -156,6 +156,7 @@ class ClusterMonitor:
                 apply_released_flag(self._store, name, polled_at)
             self._record_poll_outcome(view, is_corosync_stopped=previous.corosync.is_stopped)
             if is_readable:
+                self._forget_replaced_resources(view, polled_at)
                 self._store.update(
                     pacemaker=view,
                     poll=ClusterPoll(polled_at, xml, quorum_mode, stop_reasons),
@@ -184,8 +185,21 @@ class ClusterMonitor:
             or view.resources.duplicates
             or view.resources.merge_bans
             or snapshot.services.is_in_grace_period
+            or view.is_in_transition
+            or previous.pacemaker.is_in_transition
         )
         return _FAST_POLL_SECONDS if needs_attention else self._settings.report_seconds
+
+    def _forget_replaced_resources(self, view: ClusterView, polled_at: float) -> None:
+        """Discard the last action of each resource that now uses another resource agent.
+
+        Configuration management can restore `awseip` under the same name. That agent's starts and
+        stops are not recorded, so an old record would hide the resource's state indefinitely.
+        """
+        replaced = view.resources.top_level.keys() - view.resources.ip_resources
+        for name, action in self._store.peek().last_actions.items():
+            if name in replaced and action.state != "starting" and action.recorded_at < polled_at:
+                self._store.set_last_action(name, None)
 
     def _record_poll_outcome(self, view: ClusterView, *, is_corosync_stopped: bool) -> None:
         """Record the Pacemaker poll as a success or a failure.

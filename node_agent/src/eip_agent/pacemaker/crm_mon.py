@@ -16,6 +16,7 @@ import re
 import xml.etree.ElementTree as ET
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
+from itertools import chain
 
 from eip_contract.validation import INSTANCE_ID_PATTERN, NAME_PATTERN
 
@@ -223,6 +224,9 @@ def _parse_membership(
             name
             for name, value in attribute_values.items()
             if not value.endswith(UNREACHABLE_SUFFIX)
+        ),
+        without_aws=frozenset(
+            name for name, value in attribute_values.items() if value.endswith(UNREACHABLE_SUFFIX)
         ),
         grants={
             (grant["resource"], name): Grant(grant["table_id"], int(grant["term"]))
@@ -482,6 +486,23 @@ def _find_stopping(root: ET.Element, node: str) -> frozenset[str]:
         for instance in root.iterfind(f"resources//resource/node[@name='{node}']/..")
         if {instance.get("role"), instance.get("pending")} & {"Stopping", "Demoting"}
     )
+
+
+def find_pending_stop(root: ET.Element, name: str, node: str) -> str:
+    """Return `stopping` or `demoting` if that is happening to a resource on a node, or else ""."""
+    for instance_set in find_instance_sets(root, name):
+        for instance in chain.from_iterable(instance_set.members.values()):
+            nodes = instance_set.get_nodes(instance)
+            if node not in nodes:
+                continue
+            roles = {instance.get("role", ""), instance.get("pending", "")}
+            if len(nodes) > 1:  # The role can belong to any of these nodes.
+                history = f"node_history/node[@name='{node}']/*[@id='{instance.get('id')}']"
+                stop = root.find(f"{history}/*[@task='stop'][@rc='{_RC_PENDING}']")
+                roles = set() if stop is None else {"Stopping"}
+            if pending := roles & {"Stopping", "Demoting"}:
+                return min(pending).lower()
+    return ""
 
 
 def _find_promotable(root: ET.Element) -> frozenset[str]:

@@ -3,8 +3,18 @@
 from __future__ import annotations
 
 import xml.etree.ElementTree as ET
+from collections.abc import Iterable
 
 from eip_contract.report import MissingService, ReasonCode
+from eip_contract.service import (
+    DISABLED,
+    INTERRUPTED_STATES,
+    MAX_SERVICE_ENTRIES,
+    UNMANAGED,
+    ServiceInstance,
+    ServiceStatus,
+    keep_valid_name,
+)
 
 from eip_agent.node_state import Reason
 from eip_agent.pacemaker.constraints import (
@@ -21,11 +31,15 @@ from eip_agent.pacemaker.crm_mon import (
     find_assigned_nodes,
     find_duplicates,
     find_failed_starts,
+    find_instance_sets,
+    find_pending_stop,
     find_primitives,
     find_running_nodes,
     find_top_level,
     find_unpromoted,
     get_base_name,
+    get_cluster_options,
+    get_state_on_node,
     is_unpromoted,
 )
 from eip_agent.pacemaker.reasons import explain_stopped
@@ -105,6 +119,47 @@ class ServiceGraph:
         if disabled := self.find_disabled(name):
             return Reason(ReasonCode.RESOURCE_DISABLED, f"{disabled} is disabled by target-role")
         return None
+
+    def observe(self, name: str, members: Iterable[str]) -> ServiceStatus:
+        """Return the state of a resource's service on the members of the partition.
+
+        Pacemaker shows the resources of a lost node as started until the node has been fenced. That
+        is an assumption, so only members count.
+        """
+        nodes = sorted(find_assigned_nodes(self._status, name).intersection(members))
+        stops_all = get_cluster_options(self._status).get("stop-all-resources") == "true"
+        return ServiceStatus(
+            tuple(self._observe_node(name, node) for node in nodes[:MAX_SERVICE_ENTRIES]),
+            is_disabled=stops_all or bool(self.find_disabled(name)),
+        )
+
+    def _observe_node(self, name: str, node: str) -> ServiceInstance:
+        """Return the state of a service on a node, with the resource that explains it best."""
+        parts = self.find_service(name) or [name]
+        missing = {part: state for part in parts if (state := self._observe_part(part, node))}
+
+        def rank(part: str) -> tuple[bool, bool, bool, int]:
+            """Prefer a fault, then a resource for which the others wait."""
+            state = missing[part].state
+            depth = len(self.find_prerequisites(part))
+            return state not in INTERRUPTED_STATES, state == DISABLED, state == "stopped", depth
+
+        return missing[min(missing, key=rank)] if missing else ServiceInstance(node)
+
+    def _observe_part(self, part: str, node: str) -> ServiceInstance | None:
+        """Return why a resource does not serve clients on a node, or None if it serves them."""
+        status = self._status
+        role = get_state_on_node(node, find_instance_sets(status, part), status)
+        state = find_pending_stop(status, part, node) or role
+        if state == "started":
+            return None
+        missing = self.explain_missing(part, node)
+        # A monitor's failure is evidence even if Pacemaker does not manage the resource.
+        if state == "failed" and missing.state == UNMANAGED:
+            return ServiceInstance(node, state, keep_valid_name(part))
+        if not missing.is_fault or state == "stopped" or state not in INTERRUPTED_STATES:
+            part, state = missing
+        return ServiceInstance(node, state, keep_valid_name(part))
 
     def find_missing_part(self, name: str, node: str) -> MissingService | None:
         """Return a part of a resource's service that is missing on the node that runs the resource.

@@ -1,7 +1,10 @@
 """Observes whether the service of each floating IP runs on the node that runs the IP's resource.
 
 After each poll of Pacemaker, `ServiceReader` combines the output of `crm_mon` with the constraints
-in the CIB. `ServiceMonitor` then applies the grace periods. Nothing is simulated.
+in the CIB. `ServiceMonitor` then adds what depends on time. Nothing is simulated.
+
+There are two results. `Service.status` is immediate, and determines the status and the alerts.
+`Service.missing` shows only lasting faults, because the arbiter can move an IP in response to them.
 """
 
 from __future__ import annotations
@@ -12,7 +15,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Callable
 
-from eip_contract.report import OUTAGE_GRACE_MS, MissingService
+from eip_contract.report import OUTAGE_GRACE_MS, MissingService, ReasonCode
 from eip_contract.validation import NAME_PATTERN
 from eip_contract.vote import RECALLED
 
@@ -29,6 +32,8 @@ SERVICE_GRACE_SECONDS = OUTAGE_GRACE_MS / 1000
 """How long a part of the service must be missing, while Pacemaker is idle, to be reported."""
 _MAX_TRANSITION_SECONDS = 90.0
 """The grace period if Pacemaker is never idle. An outage must be alerted within 120 s."""
+_TRANSITION_GAP_SECONDS = 6.0
+"""How long Pacemaker can show no pending action between two steps of a recovery."""
 _MAX_WAIT_SECONDS = 60.0
 """The longest wait for the next step, which each poll of Pacemaker triggers."""
 _LAST_CHANGE_RESOLUTION_SECONDS = 1.0
@@ -61,16 +66,17 @@ class ServiceReader:
             self._cib, self._cib_read_at = cib, snapshot.now
         graph = ServiceGraph(self._cib, status)
         return Services(
-            {name: self._build(graph, name, snapshot.node_name) for name in self._resources},
+            {name: self._build(graph, name, snapshot) for name in self._resources},
             cluster_name=_get_cluster_name(self._cib),
         )
 
-    def _build(self, graph: ServiceGraph, name: str, node: str) -> Service:
-        parts = tuple(graph.find_service(name))
+    def _build(self, graph: ServiceGraph, name: str, snapshot: NodeState) -> Service:
+        parts, node = tuple(graph.find_service(name)), snapshot.node_name
         inheriting = find_members_inheriting_block(self._cib, name)
         return Service(
             parts=parts,
             enabled_parts=tuple(p for p in parts if graph.explain_missing(p, node).is_fault),
+            status=graph.observe(name, snapshot.membership.members),
             follows=graph.find_followed(name),
             missing=graph.find_missing_part(name, node),
             inactive_reason=graph.find_inactive_reason(name),
@@ -99,6 +105,13 @@ class ServiceMonitor:
             services = self._apply_grace_periods(snapshot, self._read(snapshot))
             has_changed = services != replace(snapshot.services, read_at=services.read_at)
             self._store.update(services=services, notify=has_changed)
+        elif any(service.status for service in snapshot.services.by_resource.values()):
+            # When Pacemaker returns, a report must not repeat what it showed before it stopped.
+            outdated = {
+                name: replace(service, status=None, interrupted_since=None)
+                for name, service in snapshot.services.by_resource.items()
+            }
+            self._store.update_record("services", by_resource=outdated)
         return _MAX_WAIT_SECONDS
 
     def record_error(self, message: str) -> None:
@@ -127,11 +140,30 @@ class ServiceMonitor:
             name: replace(service, missing=self._confirm(snapshot, name, service.missing))
             for name, service in observed.by_resource.items()
         }
+        timed = {name: self._add_timing(snapshot, name, each) for name, each in confirmed.items()}
         return Services(
-            confirmed,
+            timed,
             observed.cluster_name,
             snapshot.poll.read_at,
             is_in_grace_period=confirmed != observed.by_resource,
+        )
+
+    def _add_timing(self, snapshot: NodeState, name: str, service: Service) -> Service:
+        """Return the service with the start of its interruption and the state of its recovery."""
+        status, now, reason = service.status, snapshot.poll.read_at, service.inactive_reason
+        # Until Pacemaker has probed a node that has joined, it shows all resources as stopped.
+        is_unprobed = snapshot.resources.roles.get(name) == "unknown"
+        if not status or is_unprobed or (reason and reason.code is ReasonCode.RESOURCE_MISSING):
+            return replace(service, status=None)
+        if status.uninterrupted or status.is_disabled:
+            return service
+        previous = snapshot.services.get(name).interrupted_since
+        # A node that has just joined might have run the service in another partition.
+        since = now if previous is None else max(previous, snapshot.history.joined_at)
+        is_recovering = now - self._in_transition_at < _TRANSITION_GAP_SECONDS
+        is_recovering &= snapshot.pacemaker.state in MANAGED_STATES
+        return replace(
+            service, status=replace(status, is_recovering=is_recovering), interrupted_since=since
         )
 
     def _confirm(

@@ -36,6 +36,7 @@ from eip_contract.report import (
     RequestProgress,
     ResourceState,
 )
+from eip_contract.service import ServiceInstance, ServiceStatus
 from eip_contract.state import to_attribute
 from eip_contract.vote import Ballot, Vote
 
@@ -83,6 +84,10 @@ DUPLICATES = "du"
 """In a report's record, the key of `ResourceState.duplicate`, by resource name."""
 INHERITS_BLOCK = "ib"
 """In a report's record, the key of `ResourceState.inherits_block`, by resource name."""
+SERVICES = "sv"
+"""In a report's record, the key of `ResourceState.service`, by resource name."""
+NEVER_STARTED = "ns"
+"""In a report's record, the key of the resources with `ResourceState.never_started`."""
 
 T = TypeVar("T")
 
@@ -192,6 +197,23 @@ NODE = Codec(
     zone="z",
     registered_incarnation="ri",
 )
+# Both lists are stored as words in one string, which is smaller. An instance is "n1" if it is
+# running, and otherwise has the form "n1:stopping:nginx". Valid names contain neither separator.
+_SERVICE = Codec(
+    ServiceStatus,
+    instances=Key(
+        "i",
+        lambda raw: tuple(_decode_list(ServiceInstance, word.split(":")) for word in raw.split()),
+        lambda instances: " ".join(
+            each.node if each == ServiceInstance(each.node) else ":".join(each)
+            for each in instances
+        ),
+    ),
+    resources=Key("r", lambda raw: tuple(raw.split()), " ".join),
+    interrupted_for_ms="f",
+    is_recovering="b",
+    is_disabled="d",
+)
 _REPORT = Codec(
     LastReport,
     incarnation=key.INCARNATION,
@@ -211,6 +233,7 @@ _REPORT = Codec(
     is_uninstalled="lf",
     agent_version="v",
     unconfigured="uc",
+    peers_without_aws="pw",
     externally_managed=key.EXTERNALLY_MANAGED,
     ballot=Key(key.BALLOT, lambda raw: _decode_list(Ballot, raw)),
     request=Key("o", lambda raw: _decode_list(RequestProgress, raw), _encode_progress),
@@ -339,11 +362,14 @@ def _decode_report(record: Mapping[str, Any]) -> LastReport:
         missing = _decode_list(MissingService, values) if values else None
         values = record.get(DUPLICATES, {}).get(name)
         duplicate = _decode_list(Duplicate, values) if values else None
+        service = record.get(SERVICES, {}).get(name)
         resources[name] = replace(
             status,
             reason_code=codes.get(name),
             reason_subject=record.get(REASON_SUBJECTS, {}).get(name, ""),
             missing_service=missing,
+            service=None if service is None else _SERVICE.decode(service),
+            never_started=name in record.get(NEVER_STARTED, ()),
             starts_before_promotion=name in record.get(STARTS_BEFORE_PROMOTION, ()),
             duplicate=duplicate and duplicate._replace(nodes=tuple(duplicate.nodes)),
             inherits_block=record.get(INHERITS_BLOCK, {}).get(name, ""),
@@ -423,6 +449,10 @@ def encode_report(report: LastReport) -> dict[str, Any]:
         if duplicate := status.duplicate:
             values = [duplicate.resource, list(duplicate.nodes), duplicate.is_blocked]
             record.setdefault(DUPLICATES, {})[name] = values
+        if status.service:
+            record.setdefault(SERVICES, {})[name] = _SERVICE.encode(status.service)
+        if status.never_started:
+            record.setdefault(NEVER_STARTED, []).append(name)
         if status.inherits_block:
             record.setdefault(INHERITS_BLOCK, {})[name] = status.inherits_block
     optional = {RESOURCE_DETAILS: details, REASON_CODES: codes, MISSING_SERVICES: missing}

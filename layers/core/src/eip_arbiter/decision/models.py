@@ -164,6 +164,7 @@ class LastReport:
         unconfigured: The IDs of the instances that are not in the node's Corosync node list.
         agent_version: The release of the agent, for display. It is "" if the agent omits it, and
             while the node awaits a grant.
+        peers_without_aws: The names of the members whose agents run but cannot reach the arbiter.
     """
 
     received_at_ms: int
@@ -187,6 +188,7 @@ class LastReport:
     ballot: Ballot | None = None
     unconfigured: tuple[str, ...] = ()
     agent_version: str = ""
+    peers_without_aws: tuple[str, ...] = ()
 
     @property
     def sent_at_ms(self) -> int:
@@ -217,6 +219,7 @@ class LastReport:
             # Claims are the largest and most frequent reports, and each KB costs a write unit.
             agent_version="" if report.pending_claims else report.agent_version,
             externally_managed=report.externally_managed,
+            peers_without_aws=report.peers_without_aws,
             ballot=report.ballot,
             unconfigured=report.unconfigured,
         )

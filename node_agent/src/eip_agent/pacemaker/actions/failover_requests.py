@@ -21,6 +21,7 @@ import re
 from dataclasses import dataclass, field
 
 from eip_contract.report import RequestProgress
+from eip_contract.service import INTERRUPTED_STATES
 from eip_contract.state import AddressStatus
 from eip_contract.vote import REFUSED
 
@@ -30,6 +31,7 @@ from eip_agent.ownership import get_resource_state, is_view_current
 from eip_agent.pacemaker.actions.cib_writer import CibWriter, DcState
 from eip_agent.pacemaker.actions.move_bans import Move, MoveBans, find_failed_start
 from eip_agent.pacemaker.crm_mon import parse_crm_mon
+from eip_agent.report_rules import describe_service
 
 logger = Logger(__name__)
 
@@ -160,7 +162,10 @@ class FailoverRequests:
             request.last_activity_at = snapshot.now
             # Until the CIB has been read, the service may have parts that are not known here.
             is_unknowable = snapshot.services.error and address.request_force
-            if address.resource in snapshot.services.by_resource or is_unknowable:
+            is_known = address.resource in snapshot.services.by_resource
+            if (is_known or is_unknowable) and not _is_shown_interrupted(
+                snapshot, address.resource
+            ):
                 self._confirm(snapshot, request)
             return ""
         request.settled_at = math.inf
@@ -289,6 +294,16 @@ def _observe_service(snapshot: NodeState, resource: str) -> _Service:
     missing = [name for name in parts if states.get(name) != "started" or name in status.stopping]
     missing = missing or [name for name in to_move if name in status.incomplete_groups]
     return _Service(parts, to_move, tuple(missing), status)
+
+
+def _is_shown_interrupted(snapshot: NodeState, resource: str) -> bool:
+    """Return True if this node's next report would still show the service as interrupted here.
+
+    The request's result and the cluster's status come from the same report, and must agree.
+    """
+    status = describe_service(snapshot, resource)
+    instance = status.get_instance(snapshot.node_name, resource) if status else None
+    return instance is not None and instance.state in INTERRUPTED_STATES
 
 
 def _find_banned_nodes(snapshot: NodeState, service: _Service) -> set[str]:

@@ -1,0 +1,109 @@
+"""The part of a node report that shows where the service of a floating IP is running.
+
+The *service* consists of the IP's resource and all resources that Pacemaker keeps on the same node.
+Every node sees the resources of its whole partition, so a node also reports on its peers.
+
+These observations have no grace period. They determine the status and the alerts, and no failover
+rule uses them. The parser therefore drops invalid values instead of rejecting the report.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from eip_contract.validation import NAME_PATTERN, SUBJECT_PATTERN, FieldReader
+
+RUNNING, DISABLED, UNMANAGED, UNKNOWN = "running", "disabled", "unmanaged", "unknown"
+INTERRUPTED_STATES = ("stopped", "failed", "starting", "stopping", "demoting", "unpromoted")
+"""The states in which a resource is supposed to serve clients, but does not."""
+SERVICE_STATES = (RUNNING, *INTERRUPTED_STATES, DISABLED, UNMANAGED, UNKNOWN)
+"""The values of `ServiceInstance.state`. A state that a later release adds is read as unknown."""
+MAX_SERVICE_ENTRIES = 16
+"""The most instances, and the most resource names, in a `ServiceStatus`."""
+_MAX_PROPERTIES = 32
+
+
+class ServiceInstance(NamedTuple):
+    """The state of a service on one node.
+
+    Attributes:
+        node: The node's name in Pacemaker.
+        state: `RUNNING` if every resource is started or promoted there. Otherwise, the state of
+            `resource`, which is another of `SERVICE_STATES`.
+        resource: The resource that keeps the service from running, or "" if there is no such
+            resource or its name is not valid in a report.
+    """
+
+    node: str
+    state: str = RUNNING
+    resource: str = ""
+
+
+@dataclass(frozen=True)
+class ServiceStatus:
+    """A service as Pacemaker shows it on the reporting node.
+
+    Attributes:
+        instances: One entry for each member of the partition on which the IP's resource is active.
+            On all other members, the service is stopped.
+        resources: The names of the service's resources, nearest to the IP first. Only a node that
+            runs the IP's resource lists them, which keeps the stored state small.
+        interrupted_for_ms: How long the service has been interrupted on all members, or 0.
+        is_recovering: The service is interrupted, and Pacemaker is starting or stopping resources.
+        is_disabled: An operator has stopped the IP's resource, or a resource that it depends on.
+    """
+
+    instances: tuple[ServiceInstance, ...] = ()
+    resources: tuple[str, ...] = ()
+    interrupted_for_ms: int = 0
+    is_recovering: bool = False
+    is_disabled: bool = False
+
+    @property
+    def uninterrupted(self) -> tuple[ServiceInstance, ...]:
+        """Return the instances that are running, or that are not known to have a fault."""
+        return tuple(each for each in self.instances if each.state not in INTERRUPTED_STATES)
+
+    def get_instance(self, node: str, ip_resource: str) -> ServiceInstance:
+        """Return the state of the service on a member of the partition."""
+        stopped = ServiceInstance(node, DISABLED if self.is_disabled else "stopped", ip_resource)
+        return next((each for each in self.instances if each.node == node), stopped)
+
+    def to_detail(self) -> dict[str, Any]:
+        """Return the JSON object for a report."""
+        return {
+            "instances": [each._asdict() for each in self.instances],
+            "resources": list(self.resources),
+            "interrupted_for_ms": self.interrupted_for_ms,
+            "is_recovering": self.is_recovering,
+            "is_disabled": self.is_disabled,
+        }
+
+
+def read_service_status(resource: FieldReader) -> ServiceStatus:
+    """Read the `service` object of a report's resource. Only a wrong structure is an error."""
+    service = resource.read_object("service", _MAX_PROPERTIES)
+    entries = service.read_list("instances", MAX_SERVICE_ENTRIES)
+    instances = [entries.read_object(index, _MAX_PROPERTIES).values for index in entries.values]
+    names = service.read_list("resources", MAX_SERVICE_ENTRIES).values.values()
+    return ServiceStatus(
+        instances=tuple(
+            ServiceInstance(
+                each["node"],
+                each["state"] if each.get("state") in SERVICE_STATES else UNKNOWN,
+                keep_valid_name(each.get("resource")),
+            )
+            for each in instances
+            if NAME_PATTERN.match(keep_valid_name(each.get("node")))
+        ),
+        resources=tuple(filter(keep_valid_name, names)),
+        interrupted_for_ms=service.read_integer("interrupted_for_ms"),
+        is_recovering=service.read_boolean("is_recovering"),
+        is_disabled=service.read_boolean("is_disabled"),
+    )
+
+
+def keep_valid_name(value: object) -> str:
+    """Return the value if it is a resource name that is safe to display, or else ""."""
+    return value if isinstance(value, str) and SUBJECT_PATTERN.match(value) else ""
