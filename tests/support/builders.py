@@ -45,7 +45,16 @@ def resource(number: int, changes: dict[str, Any], *, for_ms: int) -> ResourceSt
         "could_run": not changes.get("health_failures"),
         "next_node": f"n{number}",
     }
-    optional = "reason", "reason_code", "reason_subject", "claim", "group", "missing_service"
+    optional = (
+        "reason",
+        "reason_code",
+        "reason_subject",
+        "claim",
+        "group",
+        "missing_service",
+        "service",
+        "never_started",
+    )
     values |= {key: changes.pop(key) for key in [*values, *optional] if key in changes}
     return ResourceState(**values)
 

@@ -147,7 +147,7 @@ def test_documented_commands_start_the_demo_and_perform_a_switchover(
         output = shell.run(install_cli.text + switch_over.text)
 
     before, _, after = output.partition("\nserved by n2 ")
-    assert "\nweb is ok: the service is running on n1" in before, output
+    assert "\nweb is ok: eip runs on n1" in before, output
     assert re.search(r"\(eip\) +n1 ", before), output
     assert re.search(r"^ok +address +n2 has ", after, re.MULTILINE), output
     assert "R020" in after, "the history must name the rule that moved the IP"

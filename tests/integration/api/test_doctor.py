@@ -40,14 +40,13 @@ class TestDoctor:
         messages = [check["message"] for check in response["checks"]]
         address_label = f"{cluster.public_ip} (eip)"
         assert messages[:2] == [
-            f"n1 has {address_label} and runs the service.",
+            f"n1 has {address_label} and runs eip.",
             f"n2 could take over {address_label}: the EC2 dry run succeeded.",
         ]
         assert messages[2].startswith("Membership is not verified yet")
         assert messages[3].startswith("A second stack could take ")
         assert (
-            response["message"]
-            == f"{cluster.id} is ok: the service is running on n1, and a failover would work."
+            response["message"] == f"{cluster.id} is ok: eip runs on n1, and a failover would work."
         )
         assert cluster.moves(since) == []
 

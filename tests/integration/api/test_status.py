@@ -19,10 +19,7 @@ def test_status_of_a_healthy_cluster_shows_addresses_nodes_and_current_rule(
     before, since = cluster.table(), aws.journal.now()
     status = cluster.call_api("status")
     assert (status["outcome"], status["cluster"]) == ("ok", cluster.id)
-    assert (
-        status["message"]
-        == f"{cluster.id} is ok: the service is running on n1, and a failover would work."
-    )
+    assert status["message"] == f"{cluster.id} is ok: eip runs on n1, and a failover would work."
     assert (status["severity"], status["state"], status["problems"]) == (None, "ok", [])
     assert (status["paused_until_ms"], status["paused_until"]) == (None, None)
     (address,) = status["addresses"]

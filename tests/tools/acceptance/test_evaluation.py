@@ -8,7 +8,7 @@ from eip_agent.tools.doctor.resource_checks import START_TIMEOUT_SECONDS
 from eip_arbiter.arbitration.mover import TRUST_DESCRIBE_AFTER_MS
 from eip_arbiter.config import EC2_CALL_MS, EC2_READ_SECONDS
 from eip_arbiter.decision.models import Policy
-from eip_arbiter.health.outages import DESCRIBE_LAG_MS
+from eip_arbiter.health.serving import DESCRIBE_LAG_MS
 
 from tests import ROOT
 from tests.support import timing_rule

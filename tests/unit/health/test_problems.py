@@ -351,7 +351,7 @@ def test_single_fault_is_one_problem_and_not_an_outage_while_a_node_may_be_servi
     ],
 )
 def test_harmless_condition_is_reported_as_ok(cluster: ClusterHealth) -> None:
-    assert cluster.message == "web is ok: the service is running on n1, and a failover would work."
+    assert cluster.message == "web is ok: eip runs on n1, and a failover would work."
 
 
 def test_constraint_of_a_failover_request_is_not_listed_even_as_a_consequence() -> None:

@@ -40,7 +40,7 @@ from eip_arbiter.health.problems import AddressHealth
 from eip_arbiter.health.readiness import cannot_run_reason, list_standby_nodes, unreachable_reason
 from eip_arbiter.ports import TAG_CLUSTER, UNAUTHORIZED, Ec2Error, StoreError, TagScan
 from eip_arbiter.reconciler.loop import DryRunBudget
-from eip_arbiter.text import format_time, format_timestamp
+from eip_arbiter.text import format_time, format_timestamp, join_names
 
 DEFAULT_CLUSTERS, MAX_CLUSTERS = 100, 10_000
 """The default and maximum number of clusters that `list` returns."""
@@ -311,6 +311,8 @@ def _format_address(cluster: ClusterHealth, health: AddressHealth) -> dict[str, 
     - `since`: The time of the last grant or completed move, or None if there has been neither.
     - `down_since_ms`: When the current outage began, or None if there is none.
     - `state`: The health of the IP, which is "ok", "at_risk" or "down".
+    - `serving`: Whether the whole service runs on the node that has the IP: "yes", "no", "unknown".
+    - `service`: The names of the service's resources, as far as they are known.
     - `failover`: Whether a failover would work now, as "yes", "no" or "unknown".
     - `phase`: "moving" until EC2 confirms a move, and "settled" otherwise.
     - `granted_by`: The ID of the rule that made the current grant.
@@ -320,7 +322,7 @@ def _format_address(cluster: ClusterHealth, health: AddressHealth) -> dict[str, 
     context, address = health.context, health.context.address
     decision = decide(context.state, address.resource, context.policy, context.now_ms)
     since_ms = address.changed_at_ms or None
-    state_if_up = "ok" if health.failover == "yes" else "at_risk"
+    state_if_up = "ok" if health.failover == health.serving == "yes" else "at_risk"
     return {
         "resource": address.resource,
         "address": address.ip,
@@ -331,6 +333,8 @@ def _format_address(cluster: ClusterHealth, health: AddressHealth) -> dict[str, 
         "since_ms": since_ms,
         "down_since_ms": cluster.get_outage_start(health),
         "state": "down" if health.outage else state_if_up,
+        "serving": health.serving,
+        "service": list(health.service_resources),
         "failover": health.failover,
         "term": address.term,
         "phase": address.phase.value,
@@ -597,8 +601,9 @@ def _list_passed_checks(
     """
     for health in cluster.addresses:
         holder, label = health.context.holder, history.describe_address(health.context.address)
-        if holder and health.running_nodes == [holder.name] and not health.outage:
-            yield "address", True, f"{holder.name} has {label} and runs the service."
+        if holder and health.running_nodes == [holder.name] and health.serving == "yes":
+            names = join_names(health.service_resources)
+            yield "address", True, f"{holder.name} has {label} and runs {names}."
         if health.failover == "no" or not has_ec2_results:
             continue
         for node in list_standby_nodes(health.context):

@@ -25,7 +25,8 @@ from eip_arbiter.health.models import (
     Timeline,
 )
 from eip_arbiter.health.move_warnings import MoveWarning, list_move_warnings
-from eip_arbiter.health.problems import AddressHealth, find_problems, get_service_name
+from eip_arbiter.health.problems import AddressHealth, find_problems, get_outage_key
+from eip_arbiter.health.serving import find_node_with_ip, is_ip_resource, list_service_resources
 from eip_arbiter.text import build_command, format_time, join_names, sanitize
 
 FLEET_READ_TIMEOUT_MS = 6_000
@@ -71,7 +72,7 @@ class ClusterHealth:
 
     def get_outage_start(self, health: AddressHealth) -> int | None:
         """Return when the outage of one of the cluster's IPs began, or None if it is not down."""
-        key = f"{self.cluster_id}/{get_service_name(health.context)}/down"
+        key = get_outage_key(health.context)
         return next((problem.since_ms for problem in self.problems if problem.key == key), None)
 
     def describe_role(self, node: Node) -> str:
@@ -98,12 +99,24 @@ class ClusterHealth:
             return f"{self.cluster_id} has left the arbiter."
         if not self.addresses:
             return f"{self.cluster_id} has no floating IP."
-        contexts = (health.context for health in self.addresses)
-        holders = sorted({context.node_name(context.address.holder) for context in contexts})
-        running = f"the service is running on {join_names(holders)}"
         until_ms = self.silenced_until_ms
         silence = f" Only DOWN alerts are sent until {format_time(until_ms)}." if until_ms else ""
-        return f"{self.cluster_id} is ok: {running}, and a failover would work.{silence}"
+        summary = f"{self.cluster_id} is ok: {self.describe_services()}, and a failover would work."
+        bare = [health.context.address.resource for health in self.addresses if _is_bare(health)]
+        note = f" Pacemaker ties no service to {join_names(bare)}." if bare else ""
+        return f"{summary}{note}{silence}"
+
+    def describe_services(self) -> str:
+        """Return where the served IPs and their services run, as in "nginx and eip run on n1"."""
+        names_by_node = dict[str, dict[str, None]]()
+        for health in self.addresses:
+            if health.serving == "yes" and (node := find_node_with_ip(health.context)):
+                names = names_by_node.setdefault(node.name, {})
+                names.update(dict.fromkeys(health.service_resources))
+        return ", ".join(
+            f"{join_names(names)} {'run' if len(names) > 1 else 'runs'} on {node_name}"
+            for node_name, names in sorted(names_by_node.items())
+        )
 
     @property
     def zones(self) -> set[str]:
@@ -261,7 +274,8 @@ class HealthChecker:
         addresses = []
         for resource, address in sorted(state.addresses.items()):
             context = RuleContext(state, address, self.policy, now_ms)
-            health = AddressHealth(context, last_check.ec2.get(resource, Ec2Findings()))
+            had_outage = get_outage_key(context) in last_check.outage_keys
+            health = AddressHealth(context, last_check.ec2.get(resource, Ec2Findings()), had_outage)
             if not _is_retired(health):
                 addresses.append(health)
         problems = find_problems(state, addresses, last_check, now_ms, self.cli_options)
@@ -280,11 +294,16 @@ class HealthChecker:
         reports = [node.report for node in state.verified_nodes.values() if node.report]
         for name in state.addresses.keys() & {name for each in reports for name in each.resources}:
             context = RuleContext(state, state.addresses[name], self.policy, self.clock())
-            health = AddressHealth(context, Ec2Findings())
-            outage = None if health.is_stopped_on_purpose else health.outage
+            outage = AddressHealth(context, Ec2Findings()).outage
             if outage and outage.is_confirmed and context.now_ms - outage.since_ms >= min_age_ms:
                 return True
         return False
+
+
+def _is_bare(health: AddressHealth) -> bool:
+    """Return True if the IP's service is known to consist of nothing but floating IPs."""
+    names = list_service_resources(health.context)
+    return bool(names) and all(is_ip_resource(health.context, name) for name in names)
 
 
 def _is_retired(health: AddressHealth) -> bool:

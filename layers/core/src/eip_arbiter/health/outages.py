@@ -1,13 +1,13 @@
 """Detect that the service of a floating IP is down.
 
-`health.readiness` defines the terms.
+`health.serving` defines when a service is down, and `health.readiness` defines the terms.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
-from eip_contract.report import OUTAGE_GRACE_MS, ReasonCode
+from eip_contract.service import INTERRUPTED_STATES, UNKNOWN
 
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
@@ -19,14 +19,18 @@ from eip_arbiter.health.readiness import (
     is_resource_uncreated,
     is_split_from_holder,
     list_reachable_reports,
-    list_standby_nodes,
     not_ready_reason,
     unreachable_reason,
 )
+from eip_arbiter.health.serving import (
+    DESCRIBE_LAG_MS,
+    find_node_with_ip,
+    find_ungranted_node,
+    observe_service,
+)
 from eip_arbiter.text import format_age, sanitize
 
-DESCRIBE_LAG_MS = 60_000
-"""How long after a move EC2 and the instance metadata might still show the IP's old location."""
+_PHRASE_BY_STATE = {"failed": "has failed", "demoting": "is being demoted"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +40,7 @@ class Outage:
     Attributes:
         reason: Why the service is down.
         since_ms: When the outage began, in milliseconds since the epoch, or 0 if that is unknown.
-        is_confirmed: False if the service might still be running on a node that cannot reach AWS.
+        is_confirmed: False if the service might still be running, although no report shows that.
     """
 
     reason: str
@@ -68,12 +72,11 @@ def find_outage(context: RuleContext, findings: Ec2Findings) -> Outage | None:
     Missing information alone does not confirm an outage, because a holder might still be serving
     while its agent is not reporting or cannot query Pacemaker.
     """
-    address, nodes = context.address, context.state.verified_nodes.values()
-    serving = (_may_serve_without_grant(context, other) for other in list_standby_nodes(context))
-    if is_resource_uncreated(context) or any(serving):
+    address, node = context.address, find_node_with_ip(context)
+    if is_resource_uncreated(context):
         return None
-    nodes_with_ip = (node for node in nodes if node.interface_id == address.interface_id)
-    node = context.location or next(nodes_with_ip, None)
+    if ungranted := find_ungranted_node(context):
+        return _find_service_outage(context, ungranted)
     if node is None:
         unassigned = Outage(f"{address.ip} is not assigned to any node", address.changed_at_ms)
         # No node has the IP. If the IP is on a network interface outside the cluster, it might be
@@ -85,28 +88,6 @@ def find_outage(context: RuleContext, findings: Ec2Findings) -> Outage | None:
         return None
     outage = _find_node_outage(context, node) or find_address_outage(context, findings)
     return outage or _find_service_outage(context, node)
-
-
-def _may_serve_without_grant(context: RuleContext, node: Node) -> bool:
-    """Return True if both the service and the IP might be on this standby node.
-
-    An operator might have moved both manually. Another resource agent moves the IP with each start,
-    even if the arbiter does not record the move, as during a pause.
-    """
-    report, address = node.report, context.address
-    if report is None:
-        return False
-    if address.resource in report.externally_managed and not context.is_fresh(node):
-        # The other resource agent works without reports, as long as the node is in Corosync.
-        is_member = any(node.name in peer.members for peer in list_reachable_reports(context))
-        return is_member and not (context.holder and context.is_claiming(context.holder))
-    # Shortly after a move, the previous holder's instance metadata might still show the IP. A
-    # report from that period is therefore no evidence of a manual move.
-    is_current = report.sent_at_ms - address.changed_at_ms >= DESCRIBE_LAG_MS
-    is_in_metadata = is_current and address.ip in (report.public_ips or ())
-    has_ip = is_in_metadata or address.resource in report.externally_managed
-    is_running = context.resource_state(node) == "started"
-    return has_ip and is_running and not unreachable_reason(context, node)
 
 
 def _find_node_outage(context: RuleContext, node: Node) -> Outage | None:
@@ -128,6 +109,11 @@ def _find_node_outage(context: RuleContext, node: Node) -> Outage | None:
     # If a peer still sees the node in Corosync, the node is alive and only its reports are missing.
     # That is not an outage.
     if any(node.name in peer.members and node.name not in peer.suspects for peer in peer_reports):
+        return None
+    # The same goes for a node that left Corosync cleanly in maintenance mode, because Pacemaker
+    # then leaves the service running.
+    is_lost = any(node.name in peer.suspects for peer in peer_reports)
+    if not is_lost and any(peer.pacemaker_state == "maintenance" for peer in peer_reports):
         return None
     # A peer loses contact with the node if the node has died, but also in a split-brain. In a
     # split-brain, the node is alive and reports again within `challenge_timeout_ms`. There is
@@ -187,27 +173,26 @@ def find_address_outage(context: RuleContext, findings: Ec2Findings) -> Outage |
 
 
 def _find_service_outage(context: RuleContext, node: Node) -> Outage | None:
-    """Return an outage if `node` reports that the service is not running, or else None.
+    """Return an outage if a report shows that the service is not running on `node`, or else None.
 
     `node` is the node that has the IP.
     """
     reported, resource = get_reported_resource(context, node), context.address.resource
-    is_unconfigured = reported.reason_code is ReasonCode.RESOURCE_MISSING
-    if node.report is None or unreachable_reason(context, node) or is_unconfigured:
+    observed, is_reachable = observe_service(context, node), not unreachable_reason(context, node)
+    if observed.state == UNKNOWN and reported.never_started and node.report and is_reachable:
+        reason = f"Pacemaker has not started {resource} on {node.name} since that node booted"
+        return Outage(reason, node.report.sent_at_ms - reported.for_ms, is_confirmed=False)
+    if observed.state not in INTERRUPTED_STATES:
         return None
-    # `for_ms` is how long the resource had been in its state when the report was sent. The outage
-    # on this node cannot have begun before the IP's last change.
-    since_ms = max(node.report.sent_at_ms - reported.for_ms, context.address.changed_at_ms)
-    if reported.state == "starting":
+    # Before the IP's last move, a node in another partition might have been serving.
+    since_ms = observed.since_ms and max(observed.since_ms, context.address.changed_at_ms)
+    if is_reachable and reported.state == "starting":
         return Outage(f"{node.name} is starting {resource}", since_ms)
-    if reported.state in ("stopped", "failed"):
+    if is_reachable and reported.state in ("stopped", "failed"):
         reason = not_ready_reason(context, node) or f"is not running {resource}"
         return Outage(f"{node.name} {reason}", since_ms)
-    if reported.state == "started" and (missing := reported.missing_service) and missing.is_fault:
-        # The agent has already waited for the grace period before it reported the fault.
-        since_ms = max(since_ms, node.report.sent_at_ms - OUTAGE_GRACE_MS)
-        verb = "has" if missing.state == "failed" else "is"
-        fact = f"{sanitize(missing.resource)} {verb} {missing.state} there"
-        suffix = format_pacemaker_reason(reported) if reported.could_run is False else ""
-        return Outage(f"{node.name} has the floating IP, but {fact}{suffix}", since_ms)
-    return None
+    phrase = _PHRASE_BY_STATE.get(observed.state, f"is {observed.state}")
+    fact = f"{observed.resource or 'a resource of the service'} {phrase} there"
+    is_explained = is_reachable and reported.could_run is False
+    suffix = format_pacemaker_reason(reported) if is_explained else ""
+    return Outage(f"{node.name} has the floating IP, but {fact}{suffix}", since_ms)

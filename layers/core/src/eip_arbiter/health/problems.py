@@ -21,7 +21,8 @@ from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from typing import Any
 
-from eip_contract.report import OUTAGE_GRACE_MS, ReasonCode
+from eip_contract.report import OUTAGE_GRACE_MS
+from eip_contract.service import DISABLED, RUNNING, UNMANAGED
 
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
@@ -40,13 +41,27 @@ from eip_arbiter.health.models import (
     Problem,
 )
 from eip_arbiter.health.outages import Outage
-from eip_arbiter.health.readiness import is_excluded_on_purpose, unreachable_reason
+from eip_arbiter.health.readiness import (
+    find_witness_of_lost_aws,
+    is_excluded_on_purpose,
+    unreachable_reason,
+)
 from eip_arbiter.health.remediation import (
     Repair,
     explain_no_takeover,
     find_outage_repair,
     find_repair,
+    suggest_move,
     suggest_remediation,
+)
+from eip_arbiter.health.serving import (
+    Observation,
+    find_disabled_resource,
+    find_node_with_ip,
+    has_left_arbiter,
+    is_resource_deleted,
+    list_service_resources,
+    observe_service,
 )
 from eip_arbiter.text import build_command, format_age, format_deadline, join_names, sanitize
 
@@ -58,6 +73,8 @@ RECOVERY_GRACE_MS = 100_000
 Pacemaker usually needs less time than this to stop a service and start it on another node. The
 alert is due within 120 s, which leaves one report interval to detect the outage and one to send it.
 """
+SWITCHOVER_MS = 120_000
+"""How long an interruption by an operator's request is planned work, and not an outage."""
 SAME_FAULT_WINDOW_MS = 300_000
 """How much later than another problem a problem can begin and still stem from the same fault."""
 _EFFECTS_BY_CAUSE = {
@@ -81,10 +98,12 @@ class AddressHealth:
     Attributes:
         context: The floating IP, the state of its cluster and the current time.
         findings: The results of the last periodic check of the IP in EC2.
+        had_outage: Whether the last check found an outage of the IP's service.
     """
 
     context: RuleContext
     findings: Ec2Findings
+    had_outage: bool = False
 
     @cached_property
     def readiness(self) -> readiness.Readiness:
@@ -92,16 +111,76 @@ class AddressHealth:
         return readiness.check_readiness(self.context, self.findings)
 
     @cached_property
-    def outage(self) -> Outage | None:
-        """Return the current outage, or None if the IP is being served or might be."""
+    def observation(self) -> Observation:
+        """Return the state of the service on the node that has the IP."""
+        node = find_node_with_ip(self.context)
+        return observe_service(self.context, node) if node else Observation()
+
+    @cached_property
+    def interruption(self) -> Outage | None:
+        """Return why the current reports show the IP as not served, even if that is intended."""
         return outages.find_outage(self.context, self.findings)
+
+    @property
+    def serving(self) -> str:
+        """Return "yes", "no" or "unknown", as `health.serving` defines them."""
+        if self.interruption:
+            return "no" if self.interruption.is_confirmed else "unknown"
+        return {RUNNING: "yes", DISABLED: "no"}.get(self.observation.state, "unknown")
+
+    @property
+    def service_resources(self) -> tuple[str, ...]:
+        """Return the names of the service's resources, as far as they are known."""
+        return list_service_resources(self.context) or (self.context.address.resource,)
+
+    @cached_property
+    def outage(self) -> Outage | None:
+        """Return the outage that makes the cluster DOWN, or None.
+
+        An interruption is not an outage if an operator has asked for it. Once an outage has begun,
+        it lasts until the service is seen running, or until an operator takes it out of use.
+        """
+        if self.out_of_use_reason or self._is_in_switchover:
+            return None
+        if self.had_outage and not self.interruption and self.serving == "unknown":
+            return Outage(
+                "no node has seen the service run since it went down", 0, is_confirmed=False
+            )
+        return self.interruption
+
+    @property
+    def _is_in_switchover(self) -> bool:
+        """Return True if the service was running until an operator's recent request moved it."""
+        request, interruption = self.context.request_address.request, self.interruption
+        if not (request and interruption) or self.had_outage:
+            return False
+        is_earlier = 0 < interruption.since_ms < request.issued_at_ms
+        return not is_earlier and self.context.now_ms - request.issued_at_ms < SWITCHOVER_MS
+
+    @cached_property
+    def disabled_resource(self) -> str | None:
+        """Return the name of a resource of the service that an operator has stopped, or None."""
+        if self.observation.state == DISABLED and not self.interruption:
+            return self.observation.resource or "a resource of the service"
+        return None if self.serving == "yes" else find_disabled_resource(self.context)
+
+    @property
+    def out_of_use_reason(self) -> str | None:
+        """Return how an operator has taken the service out of use, or None if it should run."""
+        if self.serving == "yes":
+            return None
+        if self.disabled_resource:
+            return f"{self.disabled_resource} was disabled in Pacemaker"
+        if has_left_arbiter(self.context):
+            return "the cluster has left the arbiter"
+        if is_resource_deleted(self.context) and not self.interruption:
+            return f"{self.context.address.resource} was deleted from Pacemaker"
+        return None
 
     @property
     def is_stopped_on_purpose(self) -> bool:
         """Return True if the IP's resource is stopped because its service is disabled."""
-        reported = readiness.get_holder_resource(self.context)
-        is_disabled = reported.missing_service and reported.missing_service.state == "disabled"
-        return bool(is_disabled) and reported.reason_code is ReasonCode.RESOURCE_DISABLED
+        return self.serving != "yes" and find_disabled_resource(self.context) is not None
 
     @cached_property
     def running_nodes(self) -> list[str]:
@@ -130,14 +209,15 @@ class AddressHealth:
         context, reported = self.context, readiness.get_reported_resource(self.context, node)
         if node.report is None or unreachable_reason(context, node):
             return "not reporting"
-        missing = reported.missing_service
-        if reported.state == "started" and not missing:
-            return "active" if node is context.location else "running without IP"
+        observed = observe_service(context, node)
+        if observed.state == RUNNING:
+            return "active" if node is find_node_with_ip(context) else "running without IP"
         if reported.failed_resource:
             return sanitize(f"failed: {reported.failed_resource}")
-        if missing or reported.state in ("failed", "starting"):
-            resource = missing.resource if missing else context.address.resource
-            return sanitize(f"{(missing or reported).state}: {resource}")
+        if self.is_stopped_on_purpose:
+            observed = Observation(DISABLED, self.disabled_resource or "")
+        if observed.state == DISABLED or reported.state in ("started", "starting", "failed"):
+            return f"{observed.state}: {observed.resource or context.address.resource}"
         if readiness.not_ready_reason(context, node, self.findings):
             return "standby mode" if node.report.pacemaker_state == "standby" else "not ready"
         return "not serving" if node is context.holder else "standby"
@@ -148,7 +228,12 @@ class AddressHealth:
 
         "manual" means that a failover would work, but automatic failover is paused.
         """
-        if self.outage or len(self.running_nodes) > 1 or find_duplicate(self.context):
+        if (
+            self.outage
+            or self.interruption
+            or len(self.running_nodes) > 1
+            or find_duplicate(self.context)
+        ):
             return "no"
         # The prediction is unreliable while an operator's failover request is moving the service.
         if self.context.request_address.request:
@@ -190,7 +275,9 @@ def find_problems(
         # Several IPs can yield problems with the same key, so keep only the worst problem. In a
         # tie, a problem without a cause wins, because its `cause` is "", which sorts first.
         duplicates = by_key.get(problem.key, problem), problem
-        by_key[problem.key] = min(duplicates, key=lambda other: (_get_rank(other), other.cause))
+        by_key[problem.key] = min(
+            duplicates, key=lambda other: (_get_rank(other), other.cause, other.is_unconfirmed)
+        )
     # An outage counts as a general cause of other problems only if every IP is down. Otherwise, the
     # outage of one IP would hide the problems that put the remaining IPs at risk.
     is_all_down = all(health.outage for health in addresses)
@@ -264,6 +351,33 @@ def get_service_name(context: RuleContext) -> str:
     return min(address.resource for address in context.group)
 
 
+def get_outage_key(context: RuleContext) -> str:
+    """Return the problem key that an outage of the floating IP's service has."""
+    return f"{context.state.cluster_id}/{get_service_name(context)}/down"
+
+
+def _choose_outage_grace_ms(health: AddressHealth, remediation: Mapping[str, Any]) -> int:
+    """Return how long an outage must last before it is alerted. A recovery gets more time."""
+    context, address = health.context, health.context.address
+    request = context.request_address.request
+    if request and context.now_ms - request.issued_at_ms >= SWITCHOVER_MS:
+        return OUTAGE_GRACE_MS
+    # The agent reports a missing service only after it has waited for a recovery itself.
+    missing = readiness.get_holder_resource(context).missing_service
+    if missing and missing.is_fault and health.running_nodes:
+        return OUTAGE_GRACE_MS
+    move_age_ms = context.now_ms - address.changed_at_ms
+    is_in_progress = (
+        # The suggested action is "status" only if recovery is already in progress.
+        remediation["action"] == "status"
+        # A move is part of the recovery too, until its first attempt has timed out.
+        or (context.is_moving and move_age_ms < context.policy.move_timeout_ms)
+        # An IP that was never assigned belongs to a cluster that is still starting up.
+        or not (address.rule or address.holder)
+    )
+    return RECOVERY_GRACE_MS if is_in_progress else OUTAGE_GRACE_MS
+
+
 @dataclass(frozen=True)
 class _ProblemFinder:
     """Detects the individual problems of a cluster.
@@ -297,8 +411,7 @@ class _ProblemFinder:
             yield from self._check_duplicates(health)
             yield from self._check_split_brain(health.context)
             # During an outage, node problems are reported as effects of the outage.
-            service = get_service_name(health.context)
-            outage_key = f"{self.state.cluster_id}/{service}/down" if health.outage else ""
+            outage_key = get_outage_key(health.context) if health.outage else ""
             for problem in (*self._check_holder(health), *self._check_standbys(health)):
                 yield replace(problem, cause=outage_key or problem.cause)
         # Cluster-wide checks need a context, but any IP's context gives the same result.
@@ -318,40 +431,15 @@ class _ProblemFinder:
             advice = "run eip-agent setup as root on the node that runs the service"
             problem = self._build("setup", address.resource, message, advice)
             yield replace(problem, remediation={"action": "setup"}, command="eip-agent setup")
-        missing = readiness.get_holder_resource(context).missing_service
-        if missing and not (missing.is_fault or missing.is_unknown):
+        observed = health.observation
+        if health.disabled_resource or observed.state == UNMANAGED:
+            name = health.disabled_resource or observed.resource or address.resource
+            state = DISABLED if health.disabled_resource else UNMANAGED
             message = f"part of the service is not running on {context.node_name(address.holder)}"
-            cause = sanitize(f"the resource {missing.resource} is {missing.state} in Pacemaker")
+            cause = f"the resource {name} is {state} in Pacemaker"
             yield self._build("service-disabled", service, message, cause)
-        if (outage := health.outage) and not health.is_stopped_on_purpose:
-            label = f"{self.state.cluster_id} ({join_names(member.ip for member in context.group)})"
-            message = f"DOWN: no node is serving {label}"
-            if not outage.is_confirmed:
-                message = f"DOWN (unconfirmed): no node in {label} is reporting"
-            remediation = suggest_remediation(context, health.findings)
-            # The suggested action is "status" only if recovery is already in progress.
-            is_recovering = remediation["action"] == "status"
-            # A move is part of the recovery too, until its first attempt has timed out.
-            move_age_ms = context.now_ms - address.changed_at_ms
-            is_recovering |= context.is_moving and move_age_ms < context.policy.move_timeout_ms
-            # An IP that was never assigned belongs to a cluster that is still starting up.
-            is_recovering |= not (address.rule or address.holder)
-            # The agent reports a missing service only after it has waited for a recovery itself.
-            if missing and missing.is_fault and health.running_nodes:
-                is_recovering = False
-            yield self._build(
-                "down",
-                service,
-                message,
-                outage.reason,
-                *explain_no_takeover(context, health.readiness),
-                severity=CRITICAL,
-                remediation=remediation,
-                repair=find_outage_repair(context, health.findings, remediation),
-                since_ms=outage.since_ms,
-                is_unconfirmed=not outage.is_confirmed,
-                grace_ms=RECOVERY_GRACE_MS if is_recovering else OUTAGE_GRACE_MS,
-            )
+        if health.outage:
+            yield self._build_for_outage(health, health.outage)
         if request := address.request:
             target = context.node_name(request.target)
             message = f"the service is being moved to {target} at an operator's request"
@@ -362,6 +450,30 @@ class _ProblemFinder:
             expiry = f"the request expires at {format_deadline(request.until_ms, context.now_ms)}"
             problem = self._build("failover-pending", service, message, progress, expiry)
             yield replace(problem, since_ms=request.issued_at_ms, remediation=remediation)
+
+    def _build_for_outage(self, health: AddressHealth, outage: Outage) -> Problem:
+        """Build the problem that shows a cluster as DOWN."""
+        context = health.context
+        label = f"{self.state.cluster_id} ({join_names(member.ip for member in context.group)})"
+        message = f"DOWN: no node is serving {label}"
+        if not outage.is_confirmed:
+            message = f"DOWN (unconfirmed): no node is known to be serving {label}"
+            if not readiness.list_reachable_reports(context):
+                message = f"DOWN (unconfirmed): no node in {label} is reporting"
+        remediation = suggest_remediation(context, health.findings)
+        return self._build(
+            "down",
+            get_service_name(context),
+            message,
+            outage.reason,
+            *explain_no_takeover(context, health.readiness),
+            severity=CRITICAL,
+            remediation=remediation,
+            repair=find_outage_repair(context, health.findings, remediation),
+            since_ms=outage.since_ms,
+            is_unconfirmed=not outage.is_confirmed,
+            grace_ms=_choose_outage_grace_ms(health, remediation),
+        )
 
     def _check_duplicates(self, health: AddressHealth) -> Iterator[Problem]:
         """Yield problems for a service that is active on multiple nodes, or that would stay so."""
@@ -423,7 +535,7 @@ class _ProblemFinder:
         reported = readiness.get_reported_resource(context, node)
         # During an outage, or while a move waits for its target to run the service, another problem
         # already shows that the service is not running. This method then does not repeat that.
-        is_explained = health.outage or context.move_blocked_by
+        is_explained = health.interruption or context.move_blocked_by
         # Below, `could_run` is False if Pacemaker would not run the resource on this node, and None
         # if that is unknown. False is expected while a failover request is moving the service away.
         reason = unreachable_reason(context, node) or context.unavailable_reason(node)
@@ -437,6 +549,9 @@ class _ProblemFinder:
             reason = f"has the floating IP but cannot keep running {resource}{suffix}"
         elif reason is None and reported.state != "started" and not is_explained:
             reason = f"is not running {resource}"
+        elif reason is None and health.serving == "unknown" and not health.outage:
+            is_unmanaged = health.observation.state == UNMANAGED  # That has its own problem.
+            reason = None if is_unmanaged else f"is not known to run the service of {resource}"
         if reason:
             message = f"active node {node.name} is degraded"
             yield self._build_for_node(health, node, message, reason, severity=WARNING)
@@ -554,6 +669,12 @@ class _ProblemFinder:
             advice = f"check that {node.instance_id} and its agent are running"
         elif readiness.partitioned_reason(context, node):
             fields["zone"] = node.zone
+        if witness := find_witness_of_lost_aws(context, node):
+            reason += f", but {witness} sees that its agent is running and cannot reach AWS"
+            repair, advice = None, f"check the routes and the permissions of {node.instance_id}"
+            if node is context.holder and (move := suggest_move(context, health.findings)):
+                fields |= {"remediation": move, "grace_ms": URGENT_GRACE_MS}
+                advice = "clients might be cut off too. If they cannot connect, request a failover"
         if liveness.shutdown_state(node) == "terminated" and node is not context.holder:
             fields["remediation"] = {"action": "remove-node", "node": node.instance_id}
             advice = "replace the instance"

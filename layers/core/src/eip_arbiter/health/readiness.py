@@ -139,6 +139,14 @@ def unreachable_reason(context: RuleContext, node: Node) -> str | None:
     return f"has not reported since {peer.name} lost contact with it" if peer else None
 
 
+def find_witness_of_lost_aws(context: RuleContext, node: Node) -> str | None:
+    """Return the name of a peer that sees the agent of a silent node failing to reach AWS."""
+    if context.is_fresh(node) or liveness.shutdown_state(node):
+        return None
+    peers = (peer for peer in list_reachable_reports(context) if node.name not in peer.suspects)
+    return next((peer.node_name for peer in peers if node.name in peer.peers_without_aws), None)
+
+
 def partitioned_reason(context: RuleContext, node: Node) -> str | None:
     """Return a reason if the node has lost both quorum and contact with the holder.
 

@@ -27,6 +27,7 @@ from eip_arbiter.health.readiness import (
     not_ready_reason,
     unreachable_reason,
 )
+from eip_arbiter.health.serving import is_recovering
 from eip_arbiter.ports import TAG_CLUSTER, UNAUTHORIZED
 from eip_arbiter.text import defang_links
 
@@ -113,7 +114,7 @@ def suggest_remediation(context: RuleContext, findings: Ec2Findings) -> dict[str
     if context.is_paused and (is_ip_misplaced or is_ip_requested):
         return {"action": "resume"}
     nodes = [*standbys, context.holder] if context.holder else standbys
-    is_starting = any(
+    is_starting = is_recovering(context) or any(
         context.resource_state(node) == "starting" and not unreachable_reason(context, node)
         for node in nodes
     )
@@ -129,12 +130,22 @@ def suggest_remediation(context: RuleContext, findings: Ec2Findings) -> dict[str
     target = next((node for node in nodes if _can_force_failover(context, node, findings)), None)
     if target is None:
         return {"action": "doctor"}
+    return {**_build_failover(context, target), "force": True}
+
+
+def suggest_move(context: RuleContext, findings: Ec2Findings) -> dict[str, Any] | None:
+    """Return the API request for an ordinary failover, or None if no standby node is ready."""
+    ready = (n for n in list_standby_nodes(context) if not not_ready_reason(context, n, findings))
+    return next((_build_failover(context, node) for node in ready), None)
+
+
+def _build_failover(context: RuleContext, target: Node) -> dict[str, Any]:
     # The target's name is used only if it is unique and has no dot. Otherwise, the instance ID is
     # used. Email and chat programs might display a name with a dot as a link.
     is_name_usable = len(context.state.find_nodes(target.name)) == 1 and "." not in target.name
     selector = {"resource": context.address.resource} if len(context.state.addresses) > 1 else {}
     name = target.name if is_name_usable else target.instance_id
-    return {"action": "failover", "target": name, "force": True, **selector}
+    return {"action": "failover", "target": name, **selector}
 
 
 def _is_requesting_ip(context: RuleContext, node: Node) -> bool:

@@ -25,6 +25,7 @@ from eip_arbiter.arbitration.notifications import (
 from eip_arbiter.decision.models import HOUR_MS
 from eip_arbiter.health.checker import ClusterHealth
 from eip_arbiter.health.models import PLANNED_KINDS, SEVERITIES, AlertState, CheckResult, Problem
+from eip_arbiter.health.problems import get_outage_key
 from eip_arbiter.health.readiness import unreachable_reason
 from eip_arbiter.text import format_duration, format_time
 
@@ -62,10 +63,8 @@ def update_alerts(
     for key, alert in last_check.alerts.items():
         if key not in updates:
             # This check did not find the problem. The alert still stays open if the problem cannot
-            # be detected now. The exception is an unconfirmed outage, which only means that no node
-            # is reporting. Such an outage ends as soon as any node reports.
-            might_persist = key in undetectable or alert.problem.kind in undetectable
-            if alert.notified_severity and might_persist and not alert.problem.is_unconfirmed:
+            # be detected now. An outage needs no such rule, because it remains a problem then.
+            if alert.notified_severity and alert.problem.kind in undetectable:
                 updates[key] = alert, None
             else:
                 updates[key] = _update_cleared_problem(alert, cluster, now_ms)
@@ -85,7 +84,7 @@ def _is_flapping(alert: AlertState) -> bool:
 
 
 def _find_undetectable_problems(cluster: ClusterHealth) -> set[str]:
-    """Return the kinds and keys of the problems that could exist now without being detected."""
+    """Return the kinds of the problems that could exist now without being detected."""
     undetectable = set[str]()
     for health in cluster.addresses:
         context = health.context
@@ -100,7 +99,6 @@ def _find_undetectable_problems(cluster: ClusterHealth) -> set[str]:
         if context.holder is None or unreachable_reason(context, context.holder):
             undetectable |= {"split-brain", "multiple-active", "maintenance", "metadata"}
             undetectable.add("inherited-block")
-            undetectable.add(f"{cluster.cluster_id}/{context.address.resource}/down")
     return undetectable
 
 
@@ -156,10 +154,13 @@ def _update_active_problem(
     if is_flapping:
         details += f" This problem has occurred {alert.count} times, so the alert stays open until"
         details += f" the problem has been clear for {format_duration(FLAP_RESOLVE_DELAY_MS)}."
+    fields: dict[str, object] = {"details": details.strip()}
+    if alert.notified_severity and problem.kind == "down":
+        fields |= {"message": f"Update: {problem.message}", "is_update": True}
     alert = replace(alert, notified_severity=problem.severity, notified_at_ms=now_ms)
     awaits_repair = problem.kind == "down" and not (problem.is_repair or is_recoverable)
     alert = replace(alert, notified_zone=problem.zone, awaits_repair=awaits_repair)
-    return alert, _build_notification(PROBLEM_OPENED, alert, now_ms, details=details.strip())
+    return alert, _build_notification(PROBLEM_OPENED, alert, now_ms, **fields)
 
 
 def _update_cleared_problem(alert: AlertState, cluster: ClusterHealth, now_ms: int) -> AlertUpdate:
@@ -178,11 +179,28 @@ def _update_cleared_problem(alert: AlertState, cluster: ClusterHealth, now_ms: i
     summary = f"occurred {alert.count} times" if is_flapping else f"lasted about {duration}"
     details = f"The problem {summary}. Current status: {cluster.message}"
     overrides = {"message": f"Resolved: {alert.problem.message}", "details": details}
+    if reason := _explain_closure(alert.problem, cluster):
+        overrides["message"] = f"Closed (not resolved): {alert.problem.message}"
+        overrides["details"] = f"The alert is closed because {reason}. {details}"
     notification = _build_notification(PROBLEM_RESOLVED, alert, now_ms, **overrides)
     return replace(alert, notified_severity=""), notification
 
 
-def _build_notification(kind: str, alert: AlertState, now_ms: int, **fields: str) -> Notification:
+def _explain_closure(problem: Problem, cluster: ClusterHealth) -> str | None:
+    """Return why an outage has ended although its service is not running, or None if it runs."""
+    if problem.kind != "down":
+        return None
+    if not cluster.addresses:
+        return "the cluster has left the arbiter"
+    healths = [each for each in cluster.addresses if get_outage_key(each.context) == problem.key]
+    if not healths:
+        return f"the arbiter no longer watches {problem.subject} as a separate service"
+    return next(filter(None, (health.out_of_use_reason for health in healths)), None)
+
+
+def _build_notification(
+    kind: str, alert: AlertState, now_ms: int, **fields: object
+) -> Notification:
     """Build a `PROBLEM_OPENED` or `PROBLEM_RESOLVED` notification about the alert's problem.
 
     `fields` override values in the problem's JSON form, such as `message` or `details`.

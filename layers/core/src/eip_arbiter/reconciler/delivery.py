@@ -97,10 +97,13 @@ class AlertSender:
         health, now_ms = checker.check_cluster(state, previous), self.arbiter.clock()
         # Leave unconfirmed outages to the reconciler, which can detect that the reports are missing
         # because the control plane itself was unavailable.
-        if any(problem.is_unconfirmed for problem in health.problems):
-            return
+        unconfirmed = {problem.key for problem in health.problems if problem.is_unconfirmed}
         alerts, notifications = update_alerts(health, previous, now_ms)
-        outages = {key: alert for key, alert in alerts.items() if alert.problem.kind == "down"}
+        outages = {
+            key: alert
+            for key, alert in alerts.items()
+            if alert.problem.kind == "down" and key not in unconfirmed
+        }
         result = replace(previous, alerts={**previous.alerts, **outages})
         due = [each for each in notifications if each.detail["key"] in outages]
         # Reports can arrive several times a second, so a change of wording alone is not stored.

@@ -56,8 +56,8 @@ from eip_arbiter.health.models import (
     Ec2Findings,
     Ec2Reader,
 )
-from eip_arbiter.health.outages import DESCRIBE_LAG_MS
 from eip_arbiter.health.problems import SAME_FAULT_WINDOW_MS
+from eip_arbiter.health.serving import DESCRIBE_LAG_MS
 from eip_arbiter.ports import (
     Association,
     Ec2Error,

@@ -1,0 +1,188 @@
+"""The evidence for whether the service of a floating IP is being served.
+
+The status, the alerts, the dashboard and the metrics share one definition, with three values:
+
+- *Serving*: a current report shows every resource of the service started or promoted on the node
+  that has the IP. The report can come from that node or from a peer.
+- *Not serving*: a resource is stopped, failed, starting, stopping or being demoted there, or the
+  node is down, or the IP is somewhere else. `health.outages` describes these cases.
+- *Unknown*: there is no evidence either way. That is never "ok", and never ends an outage.
+
+`health.readiness` defines the other terms.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from eip_contract.report import OUTAGE_GRACE_MS, ReasonCode, ResourceState
+from eip_contract.service import DISABLED, RUNNING, SERVICE_STATES, UNKNOWN, keep_valid_name
+
+from eip_arbiter.decision.context import RuleContext
+from eip_arbiter.decision.models import LastReport, Node
+from eip_arbiter.health.readiness import (
+    get_reported_resource,
+    list_reachable_reports,
+    list_standby_nodes,
+    unreachable_reason,
+)
+
+DESCRIBE_LAG_MS = 60_000
+"""How long after a move EC2 and the instance metadata might still show the IP's old location."""
+_JOINED_STATES = ("online", "standby", "maintenance")
+"""The states of a node on which Pacemaker shows the resources reliably."""
+
+
+@dataclass(frozen=True, slots=True)
+class Observation:
+    """The state of a service on one node, according to the best current report.
+
+    Attributes:
+        state: One of `eip_contract.service.SERVICE_STATES`.
+        resource: The valid name of the resource that is in that state, or "".
+        since_ms: When the service was interrupted, or 0 if that is unknown or does not apply.
+    """
+
+    state: str = UNKNOWN
+    resource: str = ""
+    since_ms: int = 0
+
+
+def find_node_with_ip(context: RuleContext) -> Node | None:
+    """Return the node on which the service must run for clients to reach it, if there is any."""
+    nodes = context.state.verified_nodes.values()
+    associated = (node for node in nodes if node.interface_id == context.address.interface_id)
+    return find_ungranted_node(context) or context.location or next(associated, None)
+
+
+def find_ungranted_node(context: RuleContext) -> Node | None:
+    """Return a standby node that appears to have both the IP and its resource, if there is any."""
+    return next((n for n in list_standby_nodes(context) if _has_ip_without_grant(context, n)), None)
+
+
+def _has_ip_without_grant(context: RuleContext, node: Node) -> bool:
+    """Return True if both the service and the IP might be on this standby node.
+
+    An operator might have moved both manually. Another resource agent moves the IP with each start,
+    even if the arbiter does not record the move, as during a pause.
+    """
+    report, address = node.report, context.address
+    if report is None:
+        return False
+    if address.resource in report.externally_managed and not context.is_fresh(node):
+        # The other resource agent works without reports, as long as the node is in Corosync.
+        is_member = any(node.name in peer.members for peer in list_reachable_reports(context))
+        return is_member and not (context.holder and context.is_claiming(context.holder))
+    # Shortly after a move, the previous holder's instance metadata might still show the IP. A
+    # report from that period is therefore no evidence of a manual move.
+    is_current = report.sent_at_ms - address.changed_at_ms >= DESCRIBE_LAG_MS
+    is_in_metadata = is_current and address.ip in (report.public_ips or ())
+    has_ip = is_in_metadata or address.resource in report.externally_managed
+    is_running = context.resource_state(node) == "started"
+    return has_ip and is_running and not unreachable_reason(context, node)
+
+
+def observe_service(context: RuleContext, node: Node) -> Observation:
+    """Return the state of the IP's service on a node, from its own report or else from a peer's."""
+    report, name = node.report, context.address.resource
+    unknown_since_ms = report.sent_at_ms if report else 0
+    if report and not unreachable_reason(context, node):
+        reported = get_reported_resource(context, node)
+        own = _read_own_report(report, reported, name)
+        if own.state != UNKNOWN:
+            return own
+        unknown_since_ms -= reported.for_ms
+    # A peer's older report might predate the event that made the node's own state unknown.
+    peers = [
+        peer
+        for peer in list_reachable_reports(context)
+        if peer is not report and peer.sent_at_ms >= unknown_since_ms
+        if node.name in peer.members and node.name not in peer.suspects
+    ]
+    peers.sort(key=lambda peer: peer.sent_at_ms, reverse=True)
+    views = (_read_service_status(peer, node.name, name) for peer in peers)
+    return next((view for view in views if view.state != UNKNOWN), Observation())
+
+
+def _read_own_report(report: LastReport, reported: ResourceState, name: str) -> Observation:
+    """Return the state of the service of the resource `name` on the node that sent the report."""
+    if reported.state == "unknown" or reported.reason_code is ReasonCode.RESOURCE_MISSING:
+        return Observation()
+    observed = _read_service_status(report, report.node_name, name)
+    since_ms = report.sent_at_ms - reported.for_ms
+    # The agent learns of each start and stop of the IP's resource before Pacemaker shows it.
+    if reported.state != "started":
+        return Observation(reported.state, name, observed.since_ms or since_ms)
+    if reported.service or report.pacemaker_state not in _JOINED_STATES:
+        return observed
+    # Version 0.3.0 reports only a lasting fault. Later versions report "unknown" here otherwise.
+    if missing := reported.missing_service:
+        state = missing.state if missing.state in SERVICE_STATES else UNKNOWN
+        since_ms = max(since_ms, report.sent_at_ms - OUTAGE_GRACE_MS)
+        return Observation(state, keep_valid_name(missing.resource), since_ms)
+    return Observation(RUNNING)
+
+
+def _read_service_status(report: LastReport, node_name: str, name: str) -> Observation:
+    """Return what a report shows of the service of the resource `name` on one of its members."""
+    reported = report.resources.get(name)
+    if not (reported and (service := reported.service)):
+        return Observation()
+    instance, for_ms = service.get_instance(node_name, name), service.interrupted_for_ms
+    return Observation(instance.state, instance.resource, for_ms and report.sent_at_ms - for_ms)
+
+
+def list_service_resources(context: RuleContext) -> tuple[str, ...]:
+    """Return the names of the service's resources with the IPs last, or () if they are unknown."""
+    node = find_node_with_ip(context)
+    service = get_reported_resource(context, node).service if node else None
+    names = service.resources if service else ()
+    return tuple(sorted(names, key=lambda name: is_ip_resource(context, name)))
+
+
+def is_ip_resource(context: RuleContext, name: str) -> bool:
+    """Return True for a floating IP's resource, and for the local address that setup adds to it."""
+    return not context.state.addresses.keys().isdisjoint((name, name.removesuffix("-local")))
+
+
+def is_recovering(context: RuleContext) -> bool:
+    """Return True if Pacemaker is starting or stopping resources during an interruption."""
+    return any(each.service and each.service.is_recovering for each in _list_states(context))
+
+
+def find_disabled_resource(context: RuleContext) -> str | None:
+    """Return the resource whose disabling keeps the IP's resource stopped, or None.
+
+    The node that has the IP decides. Another node counts only if that node cannot read Pacemaker,
+    because an operator can disable the service in just one partition to end a split-brain.
+    """
+    node, states = find_node_with_ip(context), _list_states(context)
+    is_joined = node and node.report and node.report.pacemaker_state in _JOINED_STATES
+    if node and is_joined and not unreachable_reason(context, node):
+        states = [get_reported_resource(context, node)]
+    for each in states:
+        is_disabled = each.service and each.service.is_disabled
+        if is_disabled or each.reason_code is ReasonCode.RESOURCE_DISABLED:
+            missing = each.missing_service
+            name = missing.resource if missing and missing.state == DISABLED else ""
+            return keep_valid_name(name) or context.address.resource
+    return None
+
+
+def has_left_arbiter(context: RuleContext) -> bool:
+    """Return True if no node reports anymore, and the last agent to stop was being uninstalled."""
+    reports = (node.report for node in context.state.verified_nodes.values() if node.report)
+    last = max(reports, key=lambda report: report.sent_at_ms, default=None)
+    remaining = [report for report in list_reachable_reports(context) if not report.is_uninstalled]
+    return bool(last and last.is_uninstalled and not remaining)
+
+
+def is_resource_deleted(context: RuleContext) -> bool:
+    """Return True if all nodes that can read Pacemaker report that the IP has no resource."""
+    codes = {each.reason_code for each in _list_states(context) if each.state != "unknown"}
+    return codes == {ReasonCode.RESOURCE_MISSING}
+
+
+def _list_states(context: RuleContext) -> list[ResourceState]:
+    name, reports = context.address.resource, list_reachable_reports(context)
+    return [report.resources[name] for report in reports if name in report.resources]
