@@ -115,7 +115,6 @@ DOWN = {
         assess(n1(state="failed", **FAILED), n2(ago_ms=90_000)), "failover web --to n1 --force",
         "n2 stopped reporting 90 s ago.",
     ),
-    "IP disabled": (assess(n1(state="stopped", **DISABLED), n2(**DISABLED)), DOCTOR, "target-role"),
     "surviving node cannot fence": (
         assess(n1(ago_ms=35_000), n2(**LOST_N1, **NO_FENCING)),
         DOCTOR, "would not start eip on any node: it reports “nothing could fence n1”",
@@ -431,7 +430,7 @@ def test_fleet_is_sorted_worst_first_and_paused_cluster_ranks_below_real_faults(
         build_record("a-well", assess()),
         build_record("b-patched", SERVED["reboot in a pause"][0]),
         build_record("c-sick", SERVED["unhealthy n2"][0]),
-        build_record("d-down", DOWN["IP disabled"][0]),
+        build_record("d-down", DOWN["partial failure"][0]),
         corrupt,
     )
     fleet = CHECKER.check_fleet(FakeFleet({record.cluster_id: record for record in records}))

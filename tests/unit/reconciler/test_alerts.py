@@ -203,10 +203,12 @@ def test_silence_resolves_the_alert_does_not_mute_an_outage_and_expires_on_time(
     assert web.notifications[-1][0] == 20
 
 
-def test_unconfirmed_outage_resolves_on_a_report_and_real_outage_includes_remediation() -> None:
+def test_unconfirmed_outage_resolves_when_served_and_real_outage_includes_remediation() -> None:
     web = MonitoredCluster()
     web.run_for(3, "both dead")
     web.run_for(9, "holder's agent ended")
+    assert ("Resolved", DOWN) not in web.events
+    web.run_for(1)
     assert ("Resolved", DOWN) in web.events
     web.run_for(2, "holder dead, standby banned")
     assert web.notifications[-1][1].detail["command"].endswith("--to n2 --force")
@@ -220,6 +222,7 @@ def test_open_outage_alert_is_sent_again_when_a_remediation_becomes_available() 
         "repair",
         "failover",
     ]
+    assert [each.detail.get("is_update") for _, each in web.notifications] == [None, True]
 
 
 def test_flapping_alert_resolves_after_its_problem_was_hidden_for_a_long_time() -> None:

@@ -138,11 +138,13 @@ class ServiceGraph:
         parts = self.find_service(name) or [name]
         missing = {part: state for part in parts if (state := self._observe_part(part, node))}
 
-        def rank(part: str) -> tuple[bool, bool, bool, int]:
-            """Prefer a fault, then a resource for which the others wait."""
+        def rank(part: str) -> tuple[int, ...]:
+            """Prefer a fault, then a resource that runs nowhere, then a cause to its effects."""
             state = missing[part].state
             depth = len(self.find_prerequisites(part))
-            return state not in INTERRUPTED_STATES, state == DISABLED, state == "stopped", depth
+            runs_elsewhere = bool(find_running_nodes(self._status, part) - {node})
+            is_intended = state not in INTERRUPTED_STATES
+            return is_intended, state == DISABLED, runs_elsewhere, state == "stopped", depth
 
         return missing[min(missing, key=rank)] if missing else ServiceInstance(node)
 

@@ -158,8 +158,52 @@ CASES = {
 def test_missing_service_matches_the_configuration(cluster: OfflineCluster, case: str) -> None:
     text, expected = CASES[case]
     opened = open_cib(cluster, text)
-    missing = ServiceGraph(opened.root, opened.status).find_missing_part("eip", "n1")
+    graph = ServiceGraph(opened.root, opened.status)
+    missing = graph.find_missing_part("eip", "n1")
     assert " ".join(missing or ()) == expected
+    for instance in graph.observe("eip", ["n1"]).instances:
+        assert (instance.state == "running") == (missing is None)
+
+
+def add_pending(history: str, name: str, task: str) -> str:
+    """Return a resource's history with an operation that is still in progress."""
+    key = "9:9:0:00000000-0000-0000-0000-000000000000"
+    operation = (
+        f"<lrm_rsc_op id='{name}_last_0' operation_key='{name}_{task}_0' operation='{task}' "
+        f"transition-key='{key}' transition-magic='-1:193;{key}' call-id='-1' rc-code='193' "
+        "op-status='-1' interval='0' last-rc-change='1700000100' exec-time='0' queue-time='0'/>"
+    )
+    return history.replace("_last_0", "_earlier_0").replace("</lrm_r", f"{operation}</lrm_r")
+
+
+APP_STOPPING = add_pending(op_history("app"), "app", "stop")
+DB_DEMOTING = add_pending(op_history("db", task="promote", kind="Stateful"), "db", "demote")
+
+
+@pytest.mark.parametrize(
+    ("on_n1", "on_n2", "expected"),
+    [
+        (APP_STOPPING, "", "stopping"),
+        (add_pending(op_history("app", task="stop"), "app", "start"), "", "starting"),
+        (op_history("app", task="stop", rc=1), "", "failed"),
+        (op_history("app"), APP_STOPPING, "running"),
+        (APP_STOPPING, op_history("app"), "stopping"),
+        (DB_DEMOTING, "", "demoting"),
+    ],
+    ids=["stop", "start", "failed stop", "duplicate stops", "duplicate remains", "demotion"],
+)
+def test_operation_in_progress_counts_only_on_its_own_node(
+    cluster: OfflineCluster, on_n1: str, on_n2: str, expected: str
+) -> None:
+    resources, constraints = EIP + APP, APP_WITH_EIP
+    if on_n1 == DB_DEMOTING:
+        resources = EIP + clone(primitive("db", kind="Stateful"), "promotable=true")
+        constraints = FOLLOWS_DB
+    nodes = {"n1": op_history("eip") + on_n1, "n2": on_n2}
+    opened = open_cib(cluster, cib(resources, constraints=constraints, nodes=nodes))
+    graph = ServiceGraph(opened.root, opened.status)
+    assert [each.state for each in graph.observe("eip", ["n1", "n2"]).instances] == [expected]
+    assert not graph.observe("eip", ["n2"]).instances  # n1 is lost, and has not been fenced yet.
 
 
 def run_agent_tasks(cluster: OfflineCluster, text: str) -> NodeState:

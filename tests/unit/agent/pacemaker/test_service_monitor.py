@@ -7,6 +7,7 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
+from eip_agent.node_state import LastAction
 from eip_agent.pacemaker.service_graph import ServiceGraph
 from eip_agent.pacemaker.service_monitor import ServiceMonitor, ServiceReader
 from eip_agent.report_rules import describe_resource
@@ -30,7 +31,7 @@ class Harness:
         monkeypatch.setattr(time, "monotonic", lambda: self.now)
         monkeypatch.setattr("eip_agent.pacemaker.cib.check_command", self._query_cib)
         monkeypatch.setattr(ServiceGraph, "find_missing_part", lambda *_: self.missing)
-        self.store = StateStore("n1", "i-1", Mock())
+        self.store = StateStore("n1", "i-1", Mock(load=lambda _now: {}))
         self.monitor = ServiceMonitor(self.store, ServiceReader(["eip"]).read)
 
     def _query_cib(self, *_: str) -> CommandResult:
@@ -43,7 +44,8 @@ class Harness:
 
     def poll(self, seconds: int = 1, **view: Any) -> ResourceState:
         """Poll Pacemaker once per second, and return the report's entry for a started resource."""
-        xml = f"<result><summary><last_change time='{self.last_change}'/></summary></result>"
+        summary = f"<summary><last_change time='{self.last_change}'/></summary>"
+        xml = f"<result>{summary}<resources><resource id='eip'/></resources></result>"
         update_store(self.store, poll__crm_mon_xml=xml, pacemaker=with_view(**view))
         for _ in range(seconds):
             update_store(self.store, poll__read_at=self.now)
@@ -118,7 +120,29 @@ def test_only_a_new_poll_ends_the_grace_period(harness: Harness) -> None:
 @pytest.mark.parametrize("state", ["maintenance", "unknown"])
 def test_missing_service_is_not_reported_unless_managed(harness: Harness, state: str) -> None:
     assert report_service(harness, "stopped", 60) == "stopped"
-    assert harness.poll(state=state).missing_service is None
+    unknown = MissingService("eip", "unknown") if state == "unknown" else None
+    assert harness.poll(state=state).missing_service == unknown
+
+
+def test_interruption_is_reported_immediately_with_its_age(harness: Harness) -> None:
+    def poll(seconds: int, **view: Any) -> tuple[int, bool] | None:
+        status = harness.poll(seconds, **view).service
+        return (status.interrupted_for_ms, status.is_recovering) if status else None
+
+    assert poll(1, is_in_transition=True) == (1_000, True)
+    assert poll(3) == (4_000, True)  # Pacemaker shows no action between two steps.
+    assert poll(6) == (10_000, False)
+    assert poll(1, state="offline") is None
+    assert poll(0) is None  # Pacemaker is back, but its state has not been evaluated yet.
+
+
+@pytest.mark.parametrize("has_run", [False, True])
+def test_boot_is_distinguished_from_a_stop_of_pacemaker(harness: Harness, has_run: bool) -> None:
+    harness.poll(state="offline")
+    if has_run:
+        harness.store.set_last_action("eip", LastAction("started", 0))
+    entry = describe_resource(harness.store.snapshot(), "eip", ResourceState("unknown", 5))
+    assert entry.never_started is not has_run
 
 
 @pytest.mark.parametrize("configuration", ["<truncated", "<resources/>"], ids=["garbage", "ACL"])

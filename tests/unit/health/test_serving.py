@@ -1,0 +1,200 @@
+"""The status and the alerts follow the service, and an outage is one incident until it runs."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+from eip_arbiter.decision.models import FailoverRequest, Node
+from eip_arbiter.health.checker import ClusterHealth, HealthChecker
+from eip_arbiter.health.models import CheckResult
+from eip_arbiter.reconciler.alerts import update_alerts
+from eip_contract.report import MissingService, ReasonCode
+from eip_contract.service import INTERRUPTED_STATES, ServiceInstance, ServiceStatus
+
+from tests.support.builders import N2, NOW, POLICY, address, snapshot
+from tests.unit.health.test_problems import DISABLED, LOST_N1, assess, n1, n2
+
+RUNNING = ServiceStatus((ServiceInstance("n1"),), ("eip", "nginx"))
+NO_PACEMAKER: dict[str, Any] = {"state": "unknown", "pacemaker_state": "offline", "members": ()}
+BOOTED: dict[str, Any] = {**NO_PACEMAKER, "never_started": True}
+BLIND: dict[str, Any] = {"missing_service": MissingService("eip", "unknown")}
+DELETED: dict[str, Any] = {"state": "stopped", "reason_code": ReasonCode.RESOURCE_MISSING}
+
+
+def nginx(state: str, for_ms: int = 1, **fields: Any) -> ServiceStatus:
+    """Return a service whose web server is in this state on n1."""
+    return ServiceStatus((ServiceInstance("n1", state, "nginx"),), (), for_ms, **fields)
+
+
+class Incident:
+    """Checks a cluster every 10 s, and records the alerts about its outages."""
+
+    def __init__(self) -> None:
+        self.seconds, self.last_check = 0, CheckResult()
+        self.alerts = list[tuple[int, str]]()
+        self.details = ""
+
+    def run(self, seconds: int, *nodes: Node, **ip_fields: Any) -> ClusterHealth:
+        """Repeat the nodes' reports for some time, and return the last health."""
+        for _ in range(seconds // 10):
+            state = snapshot(*map(self._repeat_report, nodes), at=address(**ip_fields))
+            checker = HealthChecker(POLICY, lambda: NOW + self.seconds * 1000)
+            health = checker.check_cluster(state, self.last_check)
+            alerts, notifications = update_alerts(health, self.last_check, checker.clock())
+            self.last_check = CheckResult(alerts=alerts)
+            for detail in (each.detail for each in notifications if each.detail["kind"] == "down"):
+                self.details = detail["details"]
+                if not detail.get("is_update"):
+                    self.alerts.append((self.seconds, detail["message"].partition(":")[0]))
+            self.seconds += 10
+        return health
+
+    def _repeat_report(self, node: Node) -> Node:
+        assert node.report
+        at_ms = node.report.received_at_ms + self.seconds * 1000
+        return replace(node, report=replace(node.report, received_at_ms=at_ms))
+
+
+@pytest.fixture
+def down() -> Incident:
+    incident = Incident()
+    incident.run(30, n1(service=nginx("failed")), n2())
+    assert incident.alerts == [(20, "DOWN")]
+    return incident
+
+
+def test_ok_names_the_resources_that_run() -> None:
+    cluster = assess(n1(service=RUNNING), n2())
+    assert cluster.message == "web is ok: nginx and eip run on n1, and a failover would work."
+
+
+@pytest.mark.parametrize("names", [("eip",), ("eip", "eip-local")])
+def test_ip_without_a_service_is_ok_and_says_so(names: tuple[str, ...]) -> None:
+    cluster = assess(n1(service=replace(RUNNING, resources=names)), n2())
+    assert cluster.severity is None
+    assert cluster.message.endswith("would work. Pacemaker ties no service to eip.")
+
+
+@pytest.mark.parametrize("state", INTERRUPTED_STATES)
+@pytest.mark.parametrize("observer", ["active node", "peer"])
+def test_interrupted_service_is_down_without_a_grace_period(state: str, observer: str) -> None:
+    nodes = n1(service=nginx(state)), n2(service=RUNNING)
+    if observer == "peer":
+        nodes = n1(service=RUNNING, ago_ms=60_000), n2(service=nginx(state))
+    cluster = assess(*nodes)
+    assert (cluster.severity, cluster.addresses[0].serving) == ("critical", "no")
+    assert "nginx" in cluster.message
+
+
+def test_hanging_stop_is_alerted_once_and_resolved_only_after_the_start() -> None:
+    incident = Incident()
+    incident.run(200, n1(service=nginx("stopping", is_recovering=True)), n2())
+    incident.run(200, n1(service=nginx("starting", is_recovering=True)), n2())
+    incident.run(10, n1(service=RUNNING), n2())
+    assert incident.alerts == [(100, "DOWN"), (400, "Resolved")]
+
+
+def test_boot_without_pacemaker_is_an_unconfirmed_outage() -> None:
+    cluster = assess(n1(**BOOTED), n2(**BOOTED))
+    assert cluster.message.startswith("DOWN (unconfirmed)")
+    assert cluster.problems[0].command == "systemctl start pacemaker"
+
+
+def test_peer_report_from_before_a_boot_is_no_evidence() -> None:
+    cluster = assess(n1(**BOOTED, for_ms=1_000), n2(service=RUNNING, ago_ms=15_000))
+    assert cluster.message.startswith("DOWN (unconfirmed)")
+
+
+UNKNOWN_CASES = {
+    "Pacemaker stopped in maintenance mode": (n1(**NO_PACEMAKER), n2(**NO_PACEMAKER)),
+    "Pacemaker and the agent stopped in maintenance mode": (
+        n1(ago_ms=60_000),
+        n2(pacemaker_state="maintenance", members=("n2",), service=ServiceStatus()),
+    ),
+    "service check broken": (n1(**BLIND), n2()),
+    "agent stopped, peer of version 0.3.0": (n1(ago_ms=60_000), n2()),
+    "resource unmanaged": (n1(service=nginx("unmanaged")), n2()),
+    "state of a later release": (n1(service=nginx("unknown")), n2()),
+}
+
+
+@pytest.mark.parametrize("name", UNKNOWN_CASES)
+def test_unknown_service_is_neither_ok_nor_down(name: str) -> None:
+    cluster = assess(*UNKNOWN_CASES[name])
+    assert cluster.addresses[0].serving == "unknown"
+    assert cluster.severity in ("warning", "info")
+
+
+@pytest.mark.parametrize("nodes", [*UNKNOWN_CASES.values(), (n1(**BOOTED), n2(**BOOTED))])
+def test_unknown_service_never_resolves_an_outage(down: Incident, nodes: tuple[Node, ...]) -> None:
+    assert down.run(600, *nodes).message.startswith("DOWN (unconfirmed)")
+    down.run(10, n1(service=RUNNING), n2())
+    assert down.alerts == [(20, "DOWN"), (630, "Resolved")]
+
+
+@pytest.mark.parametrize("active", [n1(ago_ms=60_000), n1(**BLIND)], ids=["silent", "blind"])
+def test_peer_that_sees_the_service_resolves_an_outage(down: Incident, active: Node) -> None:
+    assert down.run(10, active, n2(service=RUNNING)).severity == "warning"
+    assert down.alerts[1:] == [(30, "Resolved")]
+
+
+def test_peer_that_has_lost_the_active_node_does_not_vouch_for_it() -> None:
+    peer = n2(service=RUNNING, suspects={"n1": 1_000})
+    assert assess(n1(ago_ms=5_000), peer).addresses[0].serving == "unknown"
+
+
+@pytest.mark.parametrize(
+    ("nodes", "reason"),
+    [
+        ((n1(service=nginx("disabled")), n2()), "nginx was disabled"),
+        ((n1(state="stopped", **DISABLED), n2(**DISABLED)), "eip was disabled"),
+        ((n1(ago_ms=60_000), n2(**LOST_N1, **DISABLED)), "eip was disabled"),
+        ((n1(**DELETED), n2(**DELETED)), "eip was deleted"),
+        ((n1(ago_ms=90_000), n2(ago_ms=60_000, is_uninstalled=True)), "the cluster has left"),
+    ],
+)
+def test_deliberate_stop_closes_an_outage_and_says_so(
+    down: Incident, nodes: tuple[Node, ...], reason: str
+) -> None:
+    assert down.run(600, *nodes).severity in ("warning", "info")
+    assert down.alerts[1:] == [(30, "Closed (not resolved)")]
+    assert f"closed because {reason}" in down.details
+
+
+def test_service_that_is_disabled_only_in_another_partition_is_still_down() -> None:
+    assert assess(n1(service=nginx("failed")), n2(**LOST_N1, **DISABLED)).severity == "critical"
+
+
+def test_enabled_service_gets_a_grace_period_although_it_was_stopped_for_long() -> None:
+    incident = Incident()
+    incident.run(20, n1(state="stopped", service=ServiceStatus(interrupted_for_ms=1)), n2())
+    assert not incident.alerts
+
+
+def test_switchover_is_down_only_after_120_seconds() -> None:
+    incident, request = Incident(), FailoverRequest("r", N2, False, NOW - 500, NOW + 600_000)
+    nodes = n1(service=nginx("stopping", is_recovering=True)), n2()
+    assert incident.run(120, *nodes, request=request).severity == "info"
+    assert incident.run(30, *nodes, request=request).severity == "critical"
+    assert incident.alerts == [(140, "DOWN")]
+
+
+def test_failover_request_does_not_end_an_outage(down: Incident) -> None:
+    request = FailoverRequest("r", N2, True, NOW + 25_000, NOW + 600_000)
+    assert down.run(60, n1(service=nginx("stopping")), n2(), request=request).severity == "critical"
+    assert down.alerts == [(20, "DOWN")]
+
+
+@pytest.mark.parametrize(
+    ("without_aws", "command"),
+    [((), "systemctl restart eip-agent"), (("n1",), "eip-arbiter failover web --to n2")],
+)
+def test_advice_for_a_silent_active_node_depends_on_what_its_peer_sees(
+    without_aws: tuple[str, ...], command: str
+) -> None:
+    [problem] = assess(
+        n1(ago_ms=60_000), n2(service=RUNNING, peers_without_aws=without_aws)
+    ).problems
+    assert (problem.severity, problem.command) == ("warning", command)
