@@ -10,6 +10,7 @@ from eip_arbiter.decision.liveness import SHORT_ID
 from eip_arbiter.decision.models import FailoverRequest, Takeover
 from eip_arbiter.decision.transition import MAX_ENDED_REQUESTS
 from eip_contract.report import RequestProgress
+from eip_contract.service import ServiceInstance, ServiceStatus
 
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import rules
@@ -130,6 +131,9 @@ def test_two_node_item_fits_one_write_unit_after_many_failover_requests(
         local.deliver(cluster.runs(target))  # The agent has read that the request has ended.
     assert len(cluster.address.ended_requests) == MAX_ENDED_REQUESTS
     assert item_bytes(cluster.item()) - before < 150
+    service = ServiceStatus((ServiceInstance(target),))
+    local.deliver(cluster.runs(target, service=replace(service, resources=("eip", "nginx"))))
+    local.deliver(cluster.stands_by("n1" if target == "n2" else "n2", service=service))
     assert item_bytes(cluster.item()) < WRITE_UNIT_BYTES
 
 

@@ -10,7 +10,7 @@ from tests.support.agent.fake_node import FakeNode, wait_until
 def get_placement(node: FakeNode) -> dict[str, Any]:
     """Return the resource's entry in the last report, without its state and age."""
     entry = node.region.reports[-1].resources["eip"].to_detail()
-    return {key: value for key, value in entry.items() if key not in ("state", "for_ms")}
+    return {key: value for key, value in entry.items() if key not in ("state", "for_ms", "service")}
 
 
 def test_report_contains_the_placement_or_the_scheduler_error(

@@ -261,3 +261,16 @@ def test_status_from_before_the_start_does_not_renew_the_grant(node: Node) -> No
 def test_resource_state_is_unknown_before_the_first_poll() -> None:
     snapshot = NodeState("n1", ME, 1.0)
     assert (snapshot.poll.read_at, get_resource_state(snapshot, "eip")) == (NEVER, "unknown")
+
+
+@pytest.mark.parametrize(("ip_resources", "expected"), [({"eip"}, "stopped"), (set(), "started")])
+def test_recorded_stop_ends_when_another_resource_agent_takes_over(
+    node: Node, ip_resources: set[str], expected: str
+) -> None:
+    node.store.set_last_action("eip", LastAction("stopped", node.now))
+    view = with_fields(
+        RUNS_HERE,
+        resources__top_level={"eip": "eip"},
+        resources__ip_resources=frozenset(ip_resources),
+    )
+    assert get_resource_state(node.poll(view, after=1), "eip") == expected

@@ -549,7 +549,7 @@ class _ProblemFinder:
             reason = f"has the floating IP but cannot keep running {resource}{suffix}"
         elif reason is None and reported.state != "started" and not is_explained:
             reason = f"is not running {resource}"
-        elif reason is None and health.serving == "unknown" and not health.outage:
+        elif reason is None and health.serving == "unknown" and not is_explained:
             is_unmanaged = health.observation.state == UNMANAGED  # That has its own problem.
             reason = None if is_unmanaged else f"is not known to run the service of {resource}"
         if reason:
