@@ -21,7 +21,7 @@ app = App(os.environ, boto3.client)
 logger = app.telemetry.logger
 ec2 = boto3.client("ec2", config=EC2_RECONCILER_CONFIG)
 reconciler = Reconciler(
-    arbiter=app.create_arbiter(),
+    arbiter=app.create_arbiter(is_reconciler=True),
     ec2=build_ec2(app.settings, ec2, config=EC2_RECONCILER_CONFIG),
     fleet_store=DynamoDbFleetStore(app.dynamodb, app.settings.table_name),
     gauges=app.telemetry.gauges,

@@ -51,7 +51,7 @@ def test_planned_failover_costs_two_state_writes_one_ec2_call_one_history_write_
     assert cluster.world.holder() == "n2"
     reports = 3
     assert count_operations(cluster, since) == {
-        "UpdateItem": reports + 2,
+        "UpdateItem": reports + 2 + 2,  # The email takes and releases a slot of the rate limit.
         "AssociateAddress": 1,
         "PutItem": 1,
         "PutEvents": 1,
@@ -64,11 +64,12 @@ def is_notified_after_move(cluster: Cluster, since: float) -> bool:
     """Return True if the notifications were sent after all calls that the move depends on."""
     operation_names = [call.operation for call in cluster.calls(since)]
     move = operation_names.index("AssociateAddress")
-    return operation_names[move : move + 5] == [
+    return operation_names[move : move + 6] == [
         "AssociateAddress",
         "PutItem",
         "UpdateItem",
         "PutEvents",
+        "UpdateItem",
         "Publish",
     ]
 

@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Self
 
 import boto3
+from eip_arbiter import app
 from eip_arbiter.api.handler import dispatch
 from eip_arbiter.api.requests import Dependencies
 from eip_arbiter.app import build_arbiter
@@ -21,6 +22,7 @@ from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.arbitration.ratelimit import DescribeBackoff
 from eip_arbiter.aws.clients import DYNAMODB_CONFIG, EC2_CONFIG, EVENTS_CONFIG
 from eip_arbiter.aws.ec2 import build_ec2
+from eip_arbiter.aws.email_limiter import EmailLimiter, EmailStore
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.aws.notifier import AwsNotifier
 from eip_arbiter.config import read_settings
@@ -182,7 +184,13 @@ class LocalArbiter:
     def build_notifier(self, aws: AwsEmulator, **changes: Any) -> AwsNotifier:
         """Build the production notifier with clients for the AWS emulator."""
         settings = replace(self.settings, **changes)
-        notifier = AwsNotifier(client(aws, "events", EVENTS_CONFIG), settings, self.telemetry)
+        # The slots use the real clock, because the deployed functions share them.
+        limiter = EmailLimiter(
+            EmailStore(self.dynamodb, settings.table_name), app.now_ms, self.telemetry
+        )
+        notifier = AwsNotifier(
+            client(aws, "events", EVENTS_CONFIG), settings, self.telemetry, limiter
+        )
         notifier.sns = client(aws, "sns", EVENTS_CONFIG)
         return notifier
 

@@ -7,8 +7,10 @@ Each fault affects both nodes. The DOWN alert's command restores the service, an
 from __future__ import annotations
 
 import time
+from contextlib import suppress
 
 import pytest
+from eip_arbiter.arbitration.notifications import EMAIL, EmailPostponedError
 from eip_arbiter.health.checker import HealthChecker
 from eip_arbiter.health.models import CheckResult
 from eip_arbiter.reconciler.alerts import update_alerts
@@ -50,8 +52,8 @@ def follow_alert(env: Environment, prefix: str, cause: str) -> str:
         health = checker.check_record(record)
         for alert in update_alerts(health, CheckResult(), checker.clock() + 600_000)[1]:
             if alert.detail["message"].startswith(prefix) and cause in alert.detail["details"]:
-                notifier.enqueue(alert)
-                return notifier.flush()
+                with suppress(EmailPostponedError):
+                    return notifier.send(alert, EMAIL)
         return False
 
     env.cluster.wait_until(send_alert, f"an alert reports {prefix}: {cause}", 120)

@@ -145,7 +145,9 @@ def test_opened_and_resolved_events_are_sent_once_when_sns_or_eventbridge_fails(
 def test_node_name_in_email_is_not_a_link(aws: AwsEmulator, local: LocalArbiter) -> None:
     mailbox, notifier = Mailbox(aws), local.build_notifier(aws)
     detail = {"message": "www.evil.example cannot take over.", "details": "See www.evil.example."}
-    notifier.enqueue(Notification(ADDRESS_MOVED, {**detail, "cluster_id": "web", "runbook": "x"}))
+    notifier.enqueue(
+        Notification(ADDRESS_MOVED, {**detail, "cluster_id": "web", "runbook": "x", "at_ms": 0})
+    )
     assert notifier.flush()
     (email,) = mailbox.receive()
     assert email.subject == "www[.]evil[.]example cannot take over."

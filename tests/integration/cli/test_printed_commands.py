@@ -79,7 +79,7 @@ def test_remediation_command_is_the_same_on_every_channel_and_runs_as_printed(
     channels: AlertChannels, run: Run, shell: pytest.MonkeyPatch
 ) -> None:
     channels.simulate_reports({"state": "failed", **BANNED}, BANNED)
-    (email,) = channels.mailbox.receive()
+    (email,) = set(channels.mailbox.receive())
     assert email.subject.startswith(f"DOWN: no node is serving {channels.cluster.id} ")
     remediation, silence = email.commands
     (on_dashboard,) = [node.get_text() for node in channels.page.walk() if node.tag == "code"]
@@ -108,11 +108,13 @@ def test_move_sends_an_email_whose_command_shows_the_reason(
     cluster.settle_on_n1()
     cluster.send(cluster.stands_by("n1"))
     cluster.call_api("move-ip", target="n2", by="<!here>", reason="see https://evil.example")
-    (email,) = channels.mailbox.receive()
+    # If the emulator takes more than a second to respond, botocore publishes the same email again.
+    (email,) = set(channels.mailbox.receive())
     assert email.subject == f"{cluster.id}: {cluster.public_ip} moved from n1 to n2."
     assert "moved manually (by (!here): “see https[:]//evil[.]example”)" in email.text
     assert "moved manually" in run(*email.commands[0].split()[1:]).out
-    (moved,) = [event for event in channels.events if event["detail-type"] == "Address Moved"]
+    moved, *retries = [each for each in channels.events if each["detail-type"] == "Address Moved"]
+    assert all(each["detail"] == moved["detail"] for each in retries)
     assert (len(render_payloads("chat", moved)), render_payloads("pager", moved)) == (1, [])
 
 

@@ -14,6 +14,7 @@ from eip_arbiter.arbitration.notifications import (
     EVENT,
     PROBLEM_OPENED,
     PROBLEM_RESOLVED,
+    EmailPostponedError,
     Notification,
 )
 from eip_arbiter.reconciler.delivery import MAX_UNSENT_ALERTS, SEND_LEASE_MS, AlertSender
@@ -207,6 +208,34 @@ def test_full_queue_drops_its_oldest_alert(web: Harness) -> None:
     web.local.fleet.save_check(web.cluster.id, result)
     web.report_after(20, "stopped")
     assert web.sent[EMAIL] == [*(name for name, _ in old[1:]), PROBLEM_OPENED]
+
+
+def test_full_queue_keeps_the_alert_of_an_outage(web: Harness) -> None:
+    old: list[Any] = [
+        ["outage", {"severity": "critical"}],
+        *[["other", {}]] * (MAX_UNSENT_ALERTS - 1),
+    ]
+    result = replace(web.local.fleet.read_last_check(web.cluster.id), unsent={EMAIL: old})
+    web.local.fleet.save_check(web.cluster.id, result)
+    web.report_after(20, "stopped")
+    assert web.sent[EMAIL] == ["outage", *["other"] * (MAX_UNSENT_ALERTS - 2), PROBLEM_OPENED]
+
+
+def test_postponed_emails_are_sent_with_the_next_report_even_after_the_outage(web: Harness) -> None:
+    def postpone(channel: str) -> bool:
+        if channel == EMAIL:
+            raise EmailPostponedError
+        return True
+
+    web.accepts = postpone
+    web.report_after(20, "stopped")
+    web.report_after(5, "started")
+    assert web.sent == {EVENT: ONE_OUTAGE, EMAIL: []}
+    web.accepts = lambda _channel: True
+    web.deliver_via_url(web.cluster.runs("n1"), 1)
+    assert web.sent == {EVENT: ONE_OUTAGE, EMAIL: ONE_OUTAGE}
+    web.report_after(10, "started")
+    assert not web.cluster.snapshot.has_outage
 
 
 def test_concurrent_senders_send_each_alert_once(web: Harness) -> None:

@@ -9,10 +9,11 @@ import json
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import pytest
 from botocore.exceptions import EndpointConnectionError
+from eip_arbiter.aws.email_limiter import COOLDOWN_MS, ROUTINE_SLOTS, SLOTS, EmailLimiter
 from eip_arbiter.aws.fleet_store import decode_check_result, encode_check_result
 from eip_arbiter.aws.notifier import AwsNotifier
 from eip_arbiter.health.checker import ClusterRecord
@@ -48,7 +49,9 @@ class Fleet(Region):
         self.checks, self.silences = dict[str, CheckResult](), dict[str, int]()
         self.emails, self.events, self.is_sns_down = list[str](), list[Any](), False
         fake: Any = self
-        notifier = AwsNotifier(fake, Mock(cli_options="", runbook_url=""), self.telemetry)
+        limiter = EmailLimiter(fake, lambda: self.now_ms, self.telemetry)
+        self.free_at_ms = dict.fromkeys(SLOTS, 0)
+        notifier = AwsNotifier(fake, Mock(cli_options="", runbook_url=""), self.telemetry, limiter)
         notifier.sns = self
         arbiter = replace(self.arbiter, notifier=notifier)
         self.reconciler = loop.Reconciler(arbiter, self.ec2, fake, lambda _gauges: None)
@@ -67,8 +70,20 @@ class Fleet(Region):
         start = len(self.emails)
         for _ in range(minutes):
             self.now_ms += 60_000
-            self.reconciler.run()
+            with patch("time.sleep", self.sleep):
+                self.reconciler.run()
         return [email.splitlines()[0] for email in self.emails[start:]]
+
+    def sleep(self, seconds: float) -> None:
+        self.now_ms += int(seconds * 1000)
+
+    def take_slot(self, now_ms: int, *, is_urgent: bool) -> str | None:
+        """Return a free slot. test_email_rate.py tests the real store with concurrent senders."""
+        slots = SLOTS if is_urgent else ROUTINE_SLOTS
+        return next((slot for slot in slots if self.free_at_ms[slot] <= now_ms), None)
+
+    def release_slot(self, slot: str, _taken_at_ms: int, now_ms: int) -> None:
+        self.free_at_ms[slot] = now_ms + COOLDOWN_MS
 
     def publish(self, **request: str) -> None:
         if self.is_sns_down:
@@ -119,7 +134,10 @@ def test_zone_outage_across_three_runs_sends_one_alert_and_one_resolution() -> N
         assert fleet.run(1) == []
     assert fleet.run(2) == [OPENED.format(40)]
     assert ", ".join(NAMES) in fleet.emails[0]
-    assert f"Run:\neip-arbiter list --problems --zone {ZONE_B}\n" in fleet.emails[0]
+    assert fleet.emails[0].splitlines()[3:5] == [
+        "Run:",
+        f"eip-arbiter list --problems --zone {ZONE_B}",
+    ]
     assert sorted(each["cluster_id"] for each in fleet.events if each.get("zone")) == NAMES
     # A booting node is reachable before it is healthy.
     fleet.faults = {key: {"health_failures": ("booting",)} for key in fleet.faults}
@@ -146,6 +164,25 @@ def test_outages_and_unrelated_problems_keep_their_own_emails() -> None:
         "c04 is at risk: n2 cannot take over.",
         "c05 is at risk: n2 cannot take over.",
     ]
+
+
+def test_one_run_emails_every_outage_before_any_warning() -> None:
+    fleet = Fleet(40)
+    fleet.faults = {(name, 2): {"health_failures": ("disk is full",)} for name in NAMES[::2]}
+    assert fleet.run(2) == []
+    fleet.take_down(NAMES[1::2])
+    assert [subject.startswith("DOWN") for subject in fleet.run(1)] == [True] * 20 + [False] * 20
+
+
+def test_emails_that_do_not_fit_into_one_run_are_sent_by_the_next(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(loop, "EMAIL_TIME_LIMIT_MS", 5_000)
+    fleet = Fleet(40)
+    fleet.take_down(NAMES)
+    assert 0 < len(fleet.run(1)) < 40
+    fleet.run(1)
+    assert len(fleet.emails) == len(set(fleet.emails)) == 40
 
 
 def test_nodes_that_lose_only_the_quorum_device_share_one_alert(run_list: RunList) -> None:

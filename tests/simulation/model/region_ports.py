@@ -313,6 +313,10 @@ class ReconcilerStore:
         found: CheckResult = self._call_dynamodb(lambda: self._items.get(cluster_id, CheckResult()))
         return found
 
+    def remove_move_email(self, cluster_id: str, email_id: str) -> None:
+        """Fail, because the simulated notifier postpones no email."""
+        raise NotImplementedError
+
     def save_check(self, cluster_id: str, result: CheckResult) -> bool:
         """Store the result of a cluster's check, unless its revision is outdated."""
 

@@ -319,7 +319,6 @@ def move_ip(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         # The empty tuple is the list of node reports that the grant depends on.
         grant = Grant(MANUAL_RULE, message, (), target.instance_id, facts=facts)
         state = deps.arbiter.commit(state, address, grant)
-        deps.arbiter.notifier.flush()
         # `commit` returned the same state object that it was given, which signals a write conflict.
         if state is context.state:
             raise ConflictError(f"the state changed before {label} was moved; try again")

@@ -115,3 +115,6 @@ def dispatch(deps: Dependencies, event: Any, context: LambdaContext) -> dict[str
         message = f"{name} may or may not have succeeded ({error}); check `status` and `history`"
         arbiter.telemetry.error("Request outcome is unknown", action=name, error=str(error))
         return {"outcome": "unknown", "message": message}
+    finally:
+        # Notify last, so that the email about one IP does not delay the move of the next IP.
+        arbiter.notifier.flush()

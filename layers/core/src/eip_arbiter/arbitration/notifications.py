@@ -47,15 +47,21 @@ class Notification:
     Attributes:
         detail_type: The event's `detail-type`, such as `ADDRESS_MOVED`.
         detail: The event's `detail`, which must be serializable as JSON.
+        is_urgent: Whether the email has priority over other emails under the rate limit.
     """
 
     detail_type: str
     detail: dict[str, Any]
+    is_urgent: bool = False
 
     @property
     def channels(self) -> tuple[str, ...]:
         """Return the channels to deliver to. A notification marked `quiet` is not emailed."""
         return (EVENT,) if self.detail.get("quiet") else CHANNELS
+
+
+class EmailPostponedError(Exception):
+    """An email must wait, because SNS suspends a subscription that gets too many emails."""
 
 
 class Notifier(Protocol):
@@ -68,7 +74,11 @@ class Notifier(Protocol):
         """Send the queued notifications. Log the failure and return False if any were lost."""
 
     def send(self, notification: Notification, channel: str, /) -> bool:
-        """Send a notification via one of `CHANNELS` now, and return True if AWS accepted it."""
+        """Send a notification via one of `CHANNELS` now, and return True if AWS accepted it.
+
+        Raises:
+            EmailPostponedError: The email was not sent because of the rate limit.
+        """
 
 
 def build_move_notification(

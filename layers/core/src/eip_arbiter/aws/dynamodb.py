@@ -149,11 +149,22 @@ class Table:
         is called with the current item. If that function returns True, the update counts as
         applied.
         """
+        item_key = {"pk": key.cluster_partition_key(cluster_id), "sk": sort_key}
+        return self._update_by_key(item_key, changes, conditions, is_own_write)
+
+    def _update_by_key(
+        self,
+        item_key: Item,
+        changes: Changes,
+        conditions: Sequence[Expression],
+        is_own_write: Callable[[Item], bool] = lambda _item: False,
+    ) -> UpdateResult:
+        """Update any item of the table, as `_update_item` describes."""
         with translate_errors():
             try:
                 response = self._client.update_item(
                     TableName=self._table,
-                    Key=encode_item({"pk": key.cluster_partition_key(cluster_id), "sk": sort_key}),
+                    Key=encode_item(item_key),
                     ReturnValues="ALL_NEW",
                     ReturnValuesOnConditionCheckFailure="ALL_OLD",
                     **_build_expressions(changes, conditions),

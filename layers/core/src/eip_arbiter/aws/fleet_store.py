@@ -8,6 +8,7 @@ following items of the same table (partition key / sort key):
 
 - `cluster#<id>` / `watch`: The *check item*. It holds the result of the cluster's last check as a
   JSON document, and the cluster's silences. A *silence* suppresses alerts for a limited time.
+  The `email_limiter` module adds the postponed emails about moves.
 - `watch` / `clusters`, `clusters-1`, ...: The IDs of all clusters, split into pages.
 - `watch` / `ran`: The time of the reconciler's last run.
 - `outside` / `words`: The results of the optional external *probe*, which tests whether the Elastic
@@ -28,6 +29,7 @@ from eip_contract.validation import PARSE_ERRORS
 
 from eip_arbiter.aws.codec import HAS_OUTAGE, Changes, Codec, Key, decode_state, strip_rule_prefix
 from eip_arbiter.aws.dynamodb import Expression, Table, decode_item, translate_errors
+from eip_arbiter.aws.email_limiter import MOVE_EMAIL_PREFIX
 from eip_arbiter.decision.models import HistoryEntry, HistoryFacts
 from eip_arbiter.health.checker import ClusterRecord
 from eip_arbiter.health.models import (
@@ -230,6 +232,10 @@ class DynamoDbFleetStore(Table):
         changes: Changes = {(SILENCE_PREFIX + name,): end or None for name, end in until_ms.items()}
         self._update_item(cluster_id, changes, sort_key=key.CHECK_SORT_KEY)
 
+    def remove_move_email(self, cluster_id: str, email_id: str) -> None:
+        """Remove an entry of `CheckResult.move_emails`."""
+        self._update_item(cluster_id, {(email_id,): None}, sort_key=key.CHECK_SORT_KEY)
+
     def record_run(self, at_ms: int) -> int:
         """Store the time of this reconciler run, and return the time of the previous run.
 
@@ -360,7 +366,8 @@ def _decode_check_item(item: Mapping[str, Any]) -> CheckResult:
     names = [name for name in item if name.startswith(SILENCE_PREFIX)]
     silences = {name.removeprefix(SILENCE_PREFIX): item[name] for name in names}
     result = decode_check_result(item.get(key.FINDINGS, "{}"), silences)
-    return replace(result, revision=item.get("revision", 0))
+    moves = {name: json.loads(item[name]) for name in item if name.startswith(MOVE_EMAIL_PREFIX)}
+    return replace(result, move_emails=moves, revision=item.get("revision", 0))
 
 
 def _decode_probe_result(item: Mapping[str, Any], target: str) -> ProbeResult | None:

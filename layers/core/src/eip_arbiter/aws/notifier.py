@@ -25,12 +25,14 @@ from eip_arbiter.arbitration.notifications import (
     PROBLEM_OPENED,
     SCHEMA_VERSION,
     SOURCE,
+    EmailPostponedError,
     Notification,
 )
 from eip_arbiter.aws.clients import EVENTS_CONFIG
+from eip_arbiter.aws.email_limiter import EmailLimiter
 from eip_arbiter.config import Settings
-from eip_arbiter.ports import Telemetry
-from eip_arbiter.text import build_command, defang_links
+from eip_arbiter.ports import StoreError, Telemetry
+from eip_arbiter.text import build_command, defang_links, format_time
 
 if TYPE_CHECKING:
     from mypy_boto3_events import EventBridgeClient
@@ -46,8 +48,15 @@ class AwsNotifier:
     AWS clients limit how long `flush` can take.
     """
 
-    def __init__(self, events: EventBridgeClient, settings: Settings, telemetry: Telemetry) -> None:
+    def __init__(
+        self,
+        events: EventBridgeClient,
+        settings: Settings,
+        telemetry: Telemetry,
+        limiter: EmailLimiter,
+    ) -> None:
         self._events, self._settings, self._telemetry = events, settings, telemetry
+        self._limiter = limiter
         self._queue: list[Notification] = []
 
     @cached_property
@@ -64,17 +73,37 @@ class AwsNotifier:
         self._queue.append(notification)
 
     def flush(self) -> bool:
-        """Send all queued notifications, and return True if AWS accepted every event and email.
+        """Send all queued notifications, and return False if any event or email was lost.
 
-        Failed notifications are not queued again.
+        Failed notifications are not queued again. An email that exceeds the rate limit is stored
+        for the reconciler.
         """
         notifications, self._queue = self._queue, []
         # With a generator, `all` would stop at the first failure and skip the later notifications.
-        results = [self.send(each, channel) for each in notifications for channel in each.channels]
+        results = [
+            self._send_or_store(each, channel)
+            for each in notifications
+            for channel in each.channels
+        ]
         return all(results)
 
+    def _send_or_store(self, notification: Notification, channel: str) -> bool:
+        try:
+            return self.send(notification, channel)
+        except EmailPostponedError:
+            try:
+                self._limiter.store.save_move_email(notification)
+            except StoreError as error:
+                self._log_failure(notification, channel, str(error))
+                return False
+            return True
+
     def send(self, notification: Notification, channel: str) -> bool:
-        """Send a notification as an event or as an email, and return True if AWS accepted it."""
+        """Send a notification as an event or as an email, and return True if AWS accepted it.
+
+        Raises:
+            EmailPostponedError: The email was not sent because of the rate limit.
+        """
         event_type, settings = notification.detail_type, self._settings
         detail = {"schema_version": SCHEMA_VERSION, **notification.detail}
         cluster_id = detail.get("cluster_id", "")
@@ -92,7 +121,8 @@ class AwsNotifier:
             if channel == EMAIL:
                 subject = detail["message"][:MAX_SUBJECT_CHARS]
                 body = format_email(event_type, detail, settings)
-                self.sns.publish(TopicArn=settings.topic_arn, Subject=subject, Message=body)
+                with self._limiter.hold_slot(is_urgent=notification.is_urgent):
+                    self.sns.publish(TopicArn=settings.topic_arn, Subject=subject, Message=body)
             else:
                 (result,) = self._events.put_events(Entries=[entry])["Entries"]
                 if result.get("ErrorCode"):
@@ -100,16 +130,20 @@ class AwsNotifier:
         except (ClientError, BotoCoreError) as error:
             failure = str(error)
         if failure is not None:
-            self._telemetry.count("EventsLost", cluster_id or settings.stack_name)
-            self._telemetry.error(
-                "Notification was not sent",
-                cluster=cluster_id,
-                channel=channel,
-                event_type=event_type,
-                event_detail=detail,
-                error=failure,
-            )
+            self._log_failure(Notification(event_type, detail), channel, failure)
         return failure is None
+
+    def _log_failure(self, notification: Notification, channel: str, error: str) -> None:
+        cluster_id = notification.detail.get("cluster_id", "")
+        self._telemetry.count("EventsLost", cluster_id or self._settings.stack_name)
+        self._telemetry.error(
+            "Notification was not sent",
+            cluster=cluster_id,
+            channel=channel,
+            event_type=notification.detail_type,
+            event_detail=notification.detail,
+            error=error,
+        )
 
 
 def format_email(event_type: str, detail: Mapping[str, Any], settings: Settings) -> str:
@@ -117,13 +151,15 @@ def format_email(event_type: str, detail: Mapping[str, Any], settings: Settings)
 
     The body has the message and its details, a command to run, and links to the dashboard and the
     runbook. For a newly opened problem, the body also has the command that silences the alert.
-    Each command is on its own line, so that it is easy to copy.
+    Each command is on its own line, so that it is easy to copy. The body states its time, because
+    an email can be postponed. A zone's email ends with an `appendix` about each cluster.
     """
     summary = f"{detail['message']}\n{detail['details']}".rstrip()
     region, url = settings.region, settings.runbook_url
     console_url = f"https://{region}.console.aws.amazon.com/cloudwatch/home?region={region}"
     runbook_prefix = f"{url}#" if url else "EIP Arbiter's file docs/runbook.md, section "
     links = (
+        f"As of: {format_time(detail['at_ms'])}\n"
         f"Clusters: {console_url}#dashboards:name={settings.stack_name}-{region}\n"
         f"Runbook: {runbook_prefix}{detail['runbook']}"
     )
@@ -131,4 +167,5 @@ def format_email(event_type: str, detail: Mapping[str, Any], settings: Settings)
     if event_type == PROBLEM_OPENED:
         silence_command = build_command(detail["key"], {"action": "silence"}, settings.cli_options)
         paragraphs.append(f"To silence this alert for a day:\n{silence_command}")
+    paragraphs += [detail["appendix"]] if "appendix" in detail else []
     return "\n\n".join(paragraphs) + "\n"

@@ -267,8 +267,11 @@ class CheckResult:
             is a pair of the notification's `detail_type` and `detail`.
         zone_emails: The emails about unreachable nodes that wait to be combined with those of other
             clusters, in the same format. They are separate so that they never delay other alerts.
+        move_emails: The `detail` of each postponed email about a move, by an ID that sorts by time.
+            Like the silences, these are stored separately from the rest of the result.
         sending_until_ms: The time until which one invocation has the sole right to send `unsent`.
-            After a failed attempt, the time of that attempt. 0 if nothing is unsent.
+            After a failed attempt, the time of that attempt. 0 if nothing is unsent, or if the
+            rate limit has postponed an email.
         revision: How many results had been stored when this result was read.
     """
 
@@ -279,6 +282,7 @@ class CheckResult:
     timeline: Timeline = field(default_factory=Timeline)
     unsent: Mapping[str, Sequence[Sequence[Any]]] = field(default_factory=dict)
     zone_emails: Sequence[Sequence[Any]] = ()
+    move_emails: Mapping[str, dict[str, Any]] = field(default_factory=dict)
     sending_until_ms: int = 0
     revision: int = field(default=0, compare=False)
 

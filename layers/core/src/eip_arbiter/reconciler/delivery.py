@@ -14,16 +14,16 @@ from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.arbitration.history import build_standalone_entry
 from eip_arbiter.arbitration.notifications import (
     EMAIL,
+    EmailPostponedError,
     Notification,
 )
 from eip_arbiter.decision.models import ClusterState
 from eip_arbiter.health.checker import FleetReader, HealthChecker
-from eip_arbiter.health.models import CheckResult
+from eip_arbiter.health.models import CRITICAL, CheckResult
 from eip_arbiter.reconciler.alerts import update_alerts
-from eip_arbiter.reconciler.zone_emails import combine_emails, group_due_emails
 
 MAX_UNSENT_ALERTS = 40
-"""How many unsent alerts a cluster keeps per channel. Older ones remain only in the history."""
+"""How many unsent alerts a cluster keeps per channel. The others remain only in the history."""
 SEND_WINDOW_MS = 2_000
 """How long one invocation keeps starting deliveries via one channel."""
 SEND_LEASE_MS = 15_000
@@ -49,11 +49,40 @@ class CheckStore(FleetReader, Protocol):
     def save_silences(self, cluster_id: str, until_ms: Mapping[str, int]) -> None:
         """Store the end time of each given silence, by problem key. A time of 0 ends a silence."""
 
+    def remove_move_email(self, cluster_id: str, email_id: str) -> None:
+        """Remove an entry of `CheckResult.move_emails`."""
+
     def save_check(self, cluster_id: str, result: CheckResult, /) -> bool:
         """Store the result of a check, except for its silences, which operators write.
 
         Return False, and store nothing, if another result was stored since `result` was read.
         """
+
+
+def is_urgent(queue: Iterable[Any]) -> bool:
+    """Return True if a queue contains the alert or the resolution of an outage.
+
+    The cluster's earlier emails share that priority. If a DOWN overtook them, the last email that
+    operators receive could say that the cluster is ok.
+    """
+    return any(detail.get("severity") == CRITICAL for _, detail in queue)
+
+
+def _has_postponed_outage_email(result: CheckResult) -> bool:
+    return not result.sending_until_ms and is_urgent(result.unsent.get(EMAIL, ()))
+
+
+def _needs_outage_flag(result: CheckResult) -> bool:
+    """Return True if each report of the cluster must trigger an outage check."""
+    return bool(result.outage_keys) or _has_postponed_outage_email(result)
+
+
+def _append_alert(queue: Sequence[Any], entry: Any) -> list[Any]:
+    """Return the queue with a new entry. A full queue drops its oldest entry, outages last."""
+    entries = [*queue, entry]
+    if len(entries) > MAX_UNSENT_ALERTS:
+        entries.remove(min(entries, key=lambda each: is_urgent([each])))
+    return entries
 
 
 @dataclass(frozen=True)
@@ -82,7 +111,7 @@ class AlertSender:
 
         This method calls AWS only if `state` shows an outage or has the `has_outage` flag.
         `cli_options` is appended to the commands that the alerts suggest. If `may_retry` is False,
-        unsent alerts are retried only when an outage begins, is alerted or ends.
+        failed deliveries are retried only when an outage begins, is alerted or ends.
 
         Raises:
             StoreError: DynamoDB failed.
@@ -108,16 +137,21 @@ class AlertSender:
         due = [each for each in notifications if each.detail["key"] in outages]
         # Reports can arrive several times a second, so a change of wording alone is not stored.
         keys = result.outage_keys
-        has_changed = keys != previous.outage_keys or bool(keys) != state.has_outage
-        is_retry_due = result.unsent and now_ms >= result.sending_until_ms + RETRY_DELAY_MS
+        has_changed = keys != previous.outage_keys or _needs_outage_flag(result) != state.has_outage
+        is_retry_due = result.unsent and 0 < result.sending_until_ms <= now_ms - RETRY_DELAY_MS
         if due or has_changed or (may_retry and is_retry_due):
             timeline = health.build_timeline(now_ms, self.fleet_store.read_last_run())
             self.save_and_send(state, replace(result, timeline=timeline), due)
+        elif _has_postponed_outage_email(previous):
+            self.send_emails(state.cluster_id, previous, only_urgent=True)
 
     def save_and_send(
         self, state: ClusterState, result: CheckResult, notifications: Sequence[Notification]
     ) -> CheckResult | None:
         """Store a check's result, and send its unsent alerts, followed by `notifications`.
+
+        Emails that are not urgent stay in the queue until the end of the reconciler's run, so that
+        the outages of all clusters go first.
 
         Returns:
             The stored result. None if nothing was stored or sent, because another invocation is
@@ -136,7 +170,7 @@ class AlertSender:
                     emails = (*result.zone_emails, entry)[-MAX_UNSENT_ALERTS:]
                     result = replace(result, zone_emails=emails)
                 else:
-                    queues[channel] = [*queues.get(channel, ()), entry][-MAX_UNSENT_ALERTS:]
+                    queues[channel] = _append_alert(queues.get(channel, ()), entry)
         if queues:
             result = replace(result, unsent=queues, sending_until_ms=clock() + SEND_LEASE_MS)
         if not self.fleet_store.save_check(state.cluster_id, result):
@@ -144,45 +178,64 @@ class AlertSender:
         details = (notification.detail for notification in notifications)
         self.record(state, (f"{each['message']} {each['details']}".rstrip() for each in details))
         if queues:
-            unsent = {name: rest for name in queues if (rest := self._deliver(name, queues[name]))}
-            # `send_zone_emails` writes without the lease, so the revision might have changed.
-            latest = self.fleet_store.read_last_check(state.cluster_id)
-            if latest.sending_until_ms == result.sending_until_ms:
-                result = replace(latest, unsent=unsent, sending_until_ms=clock() if unsent else 0)
-                self.fleet_store.save_check(state.cluster_id, result)
-        if bool(result.outage_keys) != state.has_outage:
+            result = self._deliver(state.cluster_id, result, list(queues), only_urgent=True)
+        if _needs_outage_flag(result) != state.has_outage:
             self.fleet_store.save_outage_flag(state.cluster_id, has_outage=not state.has_outage)
         return result
 
-    def send_zone_emails(self, results: Mapping[str, CheckResult], cli_options: str) -> None:
-        """Send the due emails about unreachable nodes, combined by Availability Zone.
+    def send_emails(self, cluster_id: str, result: CheckResult, *, only_urgent: bool) -> bool:
+        """Send the queued emails of a result that was just read.
 
-        The emails stay in each cluster's stored result until SNS has accepted them, so the next
-        run retries a failed delivery. A crash or a write conflict can only repeat an email.
-
-        Args:
-            results: The stored result of each cluster that this run checked, by cluster ID.
-            cli_options: The options to append to suggested CLI commands.
+        Returns:
+            True if the rate limit has postponed one of the requested emails.
 
         Raises:
             StoreError: DynamoDB failed.
         """
-        for group in group_due_emails(results.values(), self.arbiter.clock()):
-            cluster_ids = sorted({detail["cluster_id"] for _, detail in group})
-            if self._deliver(EMAIL, combine_emails(group, cluster_ids, cli_options)):
-                return  # Stop, so that a resolution cannot overtake its alert.
-            for cluster_id in cluster_ids:
-                result = self.fleet_store.read_last_check(cluster_id)
-                remaining = tuple(email for email in result.zone_emails if email not in group)
-                self.fleet_store.save_check(cluster_id, replace(result, zone_emails=remaining))
+        now_ms = self.arbiter.clock()
+        if EMAIL not in result.unsent or now_ms < result.sending_until_ms:
+            return False
+        result = replace(result, sending_until_ms=now_ms + SEND_LEASE_MS)
+        if not self.fleet_store.save_check(cluster_id, result):
+            return False
+        result = self._deliver(cluster_id, result, [EMAIL], only_urgent=only_urgent)
+        if only_urgent:
+            return _has_postponed_outage_email(result)
+        return EMAIL in result.unsent and not result.sending_until_ms
 
-    def _deliver(self, channel: str, queue: Sequence[Any]) -> Sequence[Any]:
-        """Send a queue in order until a delivery fails or time runs out, and return the rest."""
+    def _deliver(
+        self, cluster_id: str, leased: CheckResult, channels: Iterable[str], *, only_urgent: bool
+    ) -> CheckResult:
+        """Send the channels' queues in order, end the lease, and return the new result.
+
+        A channel stops when a delivery fails, an email is postponed or time runs out.
+        `only_urgent` applies only to emails.
+        """
         clock, notifier = self.arbiter.clock, self.arbiter.notifier
-        deadline_ms = clock() + SEND_WINDOW_MS
-        while queue and clock() < deadline_ms and notifier.send(Notification(*queue[0]), channel):
-            queue = queue[1:]
-        return queue
+        queues, is_postponed = dict(leased.unsent), False
+        for channel in channels:
+            deadline_ms = clock() + SEND_WINDOW_MS
+            while (queue := queues[channel]) and clock() < deadline_ms:
+                detail_type, detail = queue[0]
+                notification = Notification(detail_type, detail, is_urgent(queue))
+                if channel == EMAIL and only_urgent and not notification.is_urgent:
+                    break
+                try:
+                    if not notifier.send(notification, channel):
+                        break
+                except EmailPostponedError:
+                    is_postponed = True
+                    break
+                queues[channel] = queue[1:]
+        # Zone emails are removed without the lease, so the revision might have changed.
+        latest = self.fleet_store.read_last_check(cluster_id)
+        if latest.sending_until_ms != leased.sending_until_ms:
+            return leased
+        unsent = {channel: queue for channel, queue in queues.items() if queue}
+        attempted_at_ms = clock() if unsent and not is_postponed else 0
+        result = replace(latest, unsent=unsent, sending_until_ms=attempted_at_ms)
+        self.fleet_store.save_check(cluster_id, result)
+        return result
 
     def record(self, state: ClusterState, messages: Iterable[str]) -> None:
         """Write messages about the cluster's problems to the log and the history."""

@@ -69,12 +69,15 @@ from eip_arbiter.ports import (
 )
 from eip_arbiter.reconciler.alerts import update_alerts
 from eip_arbiter.reconciler.delivery import AlertSender, CheckStore
+from eip_arbiter.reconciler.email_backlog import EmailBacklog
 from eip_arbiter.text import format_duration
 
 MINUTE_MS = 60_000
 """One minute, which is the interval between two runs."""
 RUN_TIME_LIMIT_MS = 40_000
 """The time into a run after which no cluster check starts, so that the run does not time out."""
+EMAIL_TIME_LIMIT_MS = 47_000
+"""The time into a run after which the remaining emails are left to the next run."""
 DRY_RUN_TIME_LIMIT_MS = 28_000
 """The time into a run after which no dry run starts.
 
@@ -465,7 +468,10 @@ class Reconciler:
         # is at least 1, because the scan might have missed a cluster that is not known yet.
         unchecked = max(len(cluster_ids), 1) if tags.error else unchecked
         self.gauges({"Down": counts[CRITICAL], "AtRisk": counts[WARNING], "Unchecked": unchecked})
-        AlertSender(arbiter, self.fleet_store).send_zone_emails(run.results, self.cli_options)
+        backlog = EmailBacklog(
+            AlertSender(arbiter, self.fleet_store), start_ms + EMAIL_TIME_LIMIT_MS
+        )
+        backlog.send(run.results, self.cli_options)
         if errors or tags.error:
             raise tags.error or errors[0]
         not_ready = sum(ip.failover != "yes" for health in checked for ip in health.addresses)
@@ -524,7 +530,7 @@ class _Run:
         result = replace(result, timeline=timeline)
         result = self._send_alerts(health, state, result, previous)
         self.results[state.cluster_id] = result
-        has_unsent = result.unsent or result.zone_emails
+        has_unsent = result.unsent or result.zone_emails or result.move_emails
         has_open_alert = any(alert.notified_severity for alert in result.alerts.values())
         if not (health.addresses or health.problems or has_open_alert or has_unsent):
             self.retired_ids.add(health.cluster_id)

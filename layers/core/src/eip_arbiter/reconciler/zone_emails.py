@@ -19,6 +19,8 @@ from eip_arbiter.text import defang_links
 
 ZONE_WAIT_MS = 90_000
 """How long a zone's email waits for further nodes. The second run after the first alert ends it."""
+MAX_NAMED_CLUSTERS = 40
+"""How many clusters a zone's email names before its command."""
 MAX_ZONE_EMAIL_CHARS = 60_000
 """Keeps a zone's email within the 256 KB that SNS accepts, at up to four bytes per character."""
 
@@ -56,7 +58,7 @@ def group_due_emails(results: Iterable[CheckResult], now_ms: int) -> list[list[A
 def combine_emails(group: list[Any], cluster_ids: Sequence[str], cli_options: str) -> list[Any]:
     """Return one email for the whole group, or the group itself if it covers only one cluster.
 
-    The email repeats each alert with its command, because the nodes might have different faults.
+    An appendix repeats each alert with its command, because the nodes might have different faults.
     """
     if len(cluster_ids) == 1:
         return group
@@ -66,10 +68,19 @@ def combine_emails(group: list[Any], cluster_ids: Sequence[str], cli_options: st
     if kind == PROBLEM_RESOLVED:
         status = "Silenced (not resolved)" if first["silenced_until_ms"] else "Resolved"
         message = f"{status}: unreachable nodes of {count} clusters in {zone}."
-    text = f"Affected clusters: {', '.join(cluster_ids)}."
+    names = ", ".join(cluster_ids[:MAX_NAMED_CLUSTERS])
+    names += f" and {count - MAX_NAMED_CLUSTERS} more" if count > MAX_NAMED_CLUSTERS else ""
+    text = "The details for each cluster follow."
     for _, detail in group:
         text += defang_links(f"\n\n{detail['message']} {detail['details']}")
         text += f"\n{detail['command']}" if kind == PROBLEM_OPENED else ""
     command = f"eip-arbiter list --problems --zone {zone} {cli_options}".rstrip()
-    summary = {"message": message, "details": text[:MAX_ZONE_EMAIL_CHARS], "command": command}
-    return [["Zone Summary", {**summary, "runbook": "node"}]]
+    summary = {
+        "message": message,
+        "details": f"Affected clusters: {names}.",
+        "command": command,
+        "at_ms": max(detail["at_ms"] for _, detail in group),
+        "runbook": "node",
+        "appendix": text[:MAX_ZONE_EMAIL_CHARS],
+    }
+    return [["Zone Summary", summary]]
