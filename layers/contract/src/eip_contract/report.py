@@ -27,7 +27,6 @@ from eip_contract.validation import (
     INSTANCE_ID_PATTERN,
     IPV4_PATTERN,
     NAME_PATTERN,
-    SUBJECT_PATTERN,
     TEXT_PATTERN,
     FieldReader,
     format_untrusted,
@@ -552,7 +551,7 @@ def _read_resource(resource: FieldReader) -> ResourceState:
     # `next_node` is null if it is unknown, and "" if no node would run the resource.
     next_node = resource.values.get("next_node")
     has_subject = resource.has("reason_subject")
-    subject = resource.read_string("reason_subject", SUBJECT_PATTERN) if has_subject else ""
+    subject = resource.read_display_name("reason_subject") if has_subject else ""
     return ResourceState(
         state=resource.read_choice("state", RESOURCE_STATES),
         for_ms=resource.read_integer("for_ms", high=MAX_DURATION_MS),
@@ -572,9 +571,7 @@ def _read_resource(resource: FieldReader) -> ResourceState:
         ),
         duplicate=_read_duplicate(resource) if resource.has("duplicate") else None,
         inherits_block=(
-            resource.read_string("inherits_block", TEXT_PATTERN)
-            if resource.has("inherits_block")
-            else ""
+            resource.read_display_name("inherits_block") if resource.has("inherits_block") else ""
         ),
     )
 
@@ -582,9 +579,10 @@ def _read_resource(resource: FieldReader) -> ResourceState:
 def _read_duplicate(resource: FieldReader) -> Duplicate:
     """Read a resource's `duplicate` object."""
     entry = resource.read_object("duplicate", MAX_PROPERTIES)
+    nodes = entry.read_list("nodes", MAX_NODES)
     return Duplicate(
-        resource=entry.read_string("resource", TEXT_PATTERN),
-        nodes=entry.read_strings("nodes", NAME_PATTERN, MAX_NODES),
+        resource=entry.read_display_name("resource"),
+        nodes=tuple(nodes.read_display_name(index) for index in nodes.values),
         is_blocked=entry.read_boolean("is_blocked"),
     )
 
@@ -592,7 +590,7 @@ def _read_duplicate(resource: FieldReader) -> Duplicate:
 def _read_service(resource: FieldReader) -> MissingService:
     """Read a resource's `missing_service` object."""
     entry = resource.read_object("missing_service", MAX_PROPERTIES)
-    return MissingService(entry.read_string("resource", TEXT_PATTERN), entry.read_string("state"))
+    return MissingService(entry.read_display_name("resource"), entry.read_string("state"))
 
 
 def _read_health_failures(health: FieldReader) -> tuple[str, ...]:

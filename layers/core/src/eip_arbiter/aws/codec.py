@@ -38,6 +38,7 @@ from eip_contract.report import (
 )
 from eip_contract.service import ServiceInstance, ServiceStatus
 from eip_contract.state import to_attribute
+from eip_contract.validation import to_display_name
 from eip_contract.vote import Ballot, Vote
 
 from eip_arbiter.decision.models import (
@@ -374,7 +375,21 @@ def _decode_report(record: Mapping[str, Any]) -> LastReport:
             duplicate=duplicate and duplicate._replace(nodes=tuple(duplicate.nodes)),
             inherits_block=record.get(INHERITS_BLOCK, {}).get(name, ""),
         )
+    resources = {name: _replace_invalid_names(status) for name, status in resources.items()}
     return _REPORT.decode(record, resources=resources)
+
+
+def _replace_invalid_names(status: ResourceState) -> ResourceState:
+    """Validate the names that earlier versions of the arbiter stored as free text."""
+    missing, duplicate = status.missing_service, status.duplicate
+    if not (missing or duplicate or status.inherits_block):
+        return status
+    return replace(
+        status,
+        missing_service=missing and missing._replace(resource=to_display_name(missing.resource)),
+        duplicate=duplicate and duplicate._replace(resource=to_display_name(duplicate.resource)),
+        inherits_block=to_display_name(status.inherits_block),
+    )
 
 
 def _decode_outbox_entry(cluster_id: str, version: int, record: Mapping[str, Any]) -> HistoryEntry:
