@@ -338,6 +338,9 @@ Resources:
       Role: !GetAtt ApiRole.Arn
       Timeout: 25  # The function waits up to 15 s for the outcome of a failover request.
       MemorySize: 1769  # One full vCPU, because a user is waiting. The shorter run time offsets the cost.
+      Environment:
+        Variables:
+          NOTIFY_EMAIL: !Ref NotifyEmail
       LoggingConfig: {LogGroup: !Ref ApiLogs}
 
   Dashboard:
@@ -584,6 +587,10 @@ Resources:
                     events:detail-type: Address Moved
                   "Null": {"events:source": "false", "events:detail-type": "false"}
               - *PublishAlertStatement
+              # `doctor` warns about a subscription that receives no alerts.
+              - Effect: Allow
+                Action: sns:ListSubscriptionsByTopic
+                Resource: !Ref AlertTopic
         - PolicyName: addresses
           PolicyDocument:
             Version: "2012-10-17"

@@ -138,6 +138,72 @@ Resources:
       FilterPolicyScope: MessageBody
       FilterPolicy: {AlarmName: [{exists: true}]}
 
+  PagerDeliveryAlarm:
+    # The alarm goes to the alert topic, so it arrives by email and via AlarmsUrl, without the Events API.
+    Type: AWS::CloudWatch::Alarm
+    Properties:
+      AlarmDescription: !Sub
+        - >-
+          An alert could not be delivered to the paging service, so you may have missed an outage. Check
+          RoutingKey and EventsUrl in the stack ${AWS::StackName}.
+          Run: eip-arbiter list --problems --stack ${BusName} --region ${AWS::Region}
+          Runbook: ${Runbook}pagerdeliveryalarm
+        - Runbook: !If [HasRunbookUrl, !Sub "${RunbookUrl}#", "EIP Arbiter's file docs/runbook.md, section "]
+      Metrics:
+        # FailedInvocations counts only permanent failures, and EventBridge retries other errors for 24 hours.
+        # A retry of a critical alert therefore also triggers the alarm.
+        - {Id: all, Label: Failed deliveries, Expression: critical + warning + resolved + retries}
+        - Id: critical
+          ReturnData: false
+          MetricStat:
+            Period: 60
+            Stat: Sum
+            Metric:
+              Namespace: AWS/Events
+              MetricName: FailedInvocations
+              Dimensions:
+                - {Name: EventBusName, Value: !Ref BusName}
+                - {Name: RuleName, Value: !Select [2, !Split ["/", !GetAtt Critical.Arn]]}
+        - Id: warning
+          ReturnData: false
+          MetricStat:
+            Period: 60
+            Stat: Sum
+            Metric:
+              Namespace: AWS/Events
+              MetricName: FailedInvocations
+              Dimensions:
+                - {Name: EventBusName, Value: !Ref BusName}
+                - {Name: RuleName, Value: !Select [2, !Split ["/", !GetAtt Warning.Arn]]}
+        - Id: resolved
+          ReturnData: false
+          MetricStat:
+            Period: 60
+            Stat: Sum
+            Metric:
+              Namespace: AWS/Events
+              MetricName: FailedInvocations
+              Dimensions:
+                - {Name: EventBusName, Value: !Ref BusName}
+                - {Name: RuleName, Value: !Select [2, !Split ["/", !GetAtt Resolved.Arn]]}
+        - Id: retries
+          ReturnData: false
+          MetricStat:
+            Period: 60
+            Stat: Sum
+            Metric:
+              Namespace: AWS/Events
+              MetricName: RetryInvocationAttempts
+              Dimensions:
+                - {Name: EventBusName, Value: !Ref BusName}
+                - {Name: RuleName, Value: !Select [2, !Split ["/", !GetAtt Critical.Arn]]}
+      ComparisonOperator: GreaterThanOrEqualToThreshold
+      Threshold: 1
+      EvaluationPeriods: 5
+      DatapointsToAlarm: 1
+      TreatMissingData: notBreaching
+      AlarmActions: [!Ref AlertTopicArn]
+
   Pager:
     Type: AWS::Events::ApiDestination
     Properties:

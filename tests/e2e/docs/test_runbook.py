@@ -9,9 +9,11 @@ from eip_arbiter.health.models import PROBLEM_KINDS
 
 from tests import ROOT
 from tests.support.alert_receivers import SAMPLES
-from tools.docs.api import ALARMS
+from tools.docs import api
 
 RUNBOOK = (ROOT / "docs/runbook.md").read_text()
+PAGER_ALARM = SAMPLES["pager"]["Resources"]["PagerDeliveryAlarm"]["Properties"]
+ALARMS = {**api.ALARMS, "PagerDeliveryAlarm": PAGER_ALARM}
 ALERT_SECTIONS, ALARM_SECTIONS = RUNBOOK.split("\n## CloudWatch alarms\n")
 PARTS = ["Meaning", "Impact", "Diagnosis", "Mitigation"]
 MESSAGE_SOURCES = (

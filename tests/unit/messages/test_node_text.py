@@ -78,7 +78,8 @@ def generate(rng: random.Random, schema: Any, path: FieldPath, target: FieldPath
 
 def render_everything(target: FieldPath, seed: int) -> str:
     """Deliver random reports, and return the text of all views, or "" if they were rejected."""
-    rng, region, notifier = random.Random(seed), Region(), RecordingNotifier()
+    rng = random.Random(seed)  # noqa: S311
+    region, notifier = Region(), RecordingNotifier()
     region.arbiter = replace(region.arbiter, notifier=notifier)
     failover = {"action": "failover", "cluster": "web", "target": "n2", "wait_seconds": 0}
     if target[0] == "request" or seed % 4 == 0:

@@ -68,6 +68,8 @@ class Settings:
         stack_name: The name of the CloudFormation stack.
         topic_arn: The ARN of the SNS topic for alerts.
         runbook_url: The URL of the runbook that alerts link to, or "" if there is no runbook.
+        notify_email: The address that the stack subscribes to its alerts, or "". Only the API
+            function has this setting.
     """
 
     table_name: str
@@ -78,6 +80,7 @@ class Settings:
     stack_name: str = ""
     topic_arn: str = "arn:aws:sns:::"
     runbook_url: str = ""
+    notify_email: str = ""
 
     @property
     def region(self) -> str:
@@ -113,4 +116,5 @@ def read_settings(environment: Mapping[str, str]) -> Settings:
         stack_name=environment["STACK_NAME"],
         topic_arn=environment["TOPIC_ARN"],
         runbook_url=environment["RUNBOOK_URL"],
+        notify_email=environment.get("NOTIFY_EMAIL", ""),
     )

@@ -227,6 +227,7 @@ def run_doctor(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     state = load_cluster(deps.arbiter.store, payload)
     result = deps.fleet.read_last_check(state.cluster_id)
     until_ms = deps.arbiter.clock() + DRY_RUN_CUTOFF_MS
+    subscriptions = deps.check_subscriptions()
     # `budget` makes the EC2 dry runs until it reaches `MAX_DRY_RUNS` or `until_ms`. Its
     # `error_code` is "" unless an EC2 error has aborted the checks.
     budget = DryRunBudget(deps.ec2, MAX_DRY_RUNS, lambda: deps.arbiter.clock() <= until_ms)
@@ -252,7 +253,7 @@ def run_doctor(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         "outcome": "problems" if failures else "ok",
         **{name: format_summary(cluster)[name] for name in ("cluster", "severity", "problems")},
         "checks": [{"check": name, "ok": ok, "message": message} for name, ok, message in checks],
-        "warnings": [warning._asdict() for warning in cluster.move_warnings],
+        "warnings": [warning._asdict() for warning in cluster.move_warnings] + subscriptions,
         "message": " ".join(failures) or cluster.message,
     }
 

@@ -125,6 +125,7 @@ class Dependencies:
         ec2: Reads EC2 tags and runs EC2 dry runs for the `doctor` action.
         cli_options: The options to append to suggested CLI commands so that they use this stack.
         sleep: Waits for the given number of seconds. Tests replace this function.
+        check_subscriptions: Returns the warnings of `doctor` about the recipients of alerts.
     """
 
     arbiter: Arbiter
@@ -132,6 +133,7 @@ class Dependencies:
     ec2: Ec2Reader
     cli_options: str = ""
     sleep: Callable[[float], None] = time.sleep
+    check_subscriptions: Callable[[], list[dict[str, str]]] = list
 
     @property
     def checker(self) -> HealthChecker:
