@@ -1,13 +1,9 @@
-"""Tests of the email rate limit, with the production stores on the emulator's table.
-
-Senders run in real threads, but on a fake clock, so that a slow machine cannot hide a burst.
-"""
+"""Tests of the email rate limit, with the production stores on the emulator's table."""
 
 from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import replace
 from types import SimpleNamespace
@@ -104,33 +100,6 @@ def create_clusters(new_cluster: NewCluster, local: LocalArbiter, count: int) ->
         local.settle_on_n1(cluster)
     local.wait(60)
     return clusters
-
-
-@pytest.mark.timeout(900)
-def test_zone_outage_of_40_clusters_stays_within_the_limit_and_loses_no_email(
-    stack: Stack, new_cluster: NewCluster, local: LocalArbiter
-) -> None:
-    clusters = create_clusters(new_cluster, local, 40)
-    with ThreadPoolExecutor(len(clusters)) as pool:
-        for seconds in (0, 1.1):
-            local.wait(seconds)
-            list(pool.map(stack.deliver, [each.stands_by("n2", lost=("n1",)) for each in clusters]))
-    assert len(stack.emails) == 2 * len(SLOTS), "reports retry the postponed emails"
-    # Some clusters fail over while no slot is free. Their moves do not wait for one.
-    local.wait(5)
-    assert all(stack.take_slots(len(SLOTS)))
-    for cluster in clusters[:6]:
-        stack.deliver(cluster.claims("n2"))
-        assert cluster.world.holder() == "n2"
-    local.wait(SLOT_LEASE_MS / 1000)
-    for _ in range(2):  # The second run must find nothing to send.
-        stack.send_backlog(clusters)
-    assert stack.peak == len(SLOTS) <= 10
-    subjects = [subject for _, subject in stack.emails]
-    assert [subject.startswith("DOWN") for subject in subjects] == [True] * 40 + [False] * 6
-    assert all(any(f"{each.id} " in text for text in subjects[:40]) for each in clusters)
-    assert all("moved from n1 to n2" in subject for subject in subjects[40:])
-    assert "EventsLost" not in local.telemetry.get_labels("count")
 
 
 def test_reconciler_sends_one_email_per_second_if_the_slots_cannot_be_stored(

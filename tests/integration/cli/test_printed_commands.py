@@ -106,7 +106,8 @@ def test_move_sends_an_email_whose_command_shows_the_reason(
 ) -> None:
     cluster = channels.cluster
     cluster.settle_on_n1()
-    cluster.send(cluster.stands_by("n1"))
+    # The deployed function would also send DOWN if it handled this report after the grace period.
+    cluster.local.deliver(cluster.stands_by("n1"), 0)
     cluster.call_api("move-ip", target="n2", by="<!here>", reason="see https://evil.example")
     # If the emulator takes more than a second to respond, botocore publishes the same email again.
     (email,) = set(channels.mailbox.receive())

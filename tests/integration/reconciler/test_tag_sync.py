@@ -284,6 +284,7 @@ class TestAddressSync:
             item["message"] for item in details if item["cluster_id"] == local_reconciler.cluster.id
         ]
         assert messages == [expected, f"Resolved: {expected}"]
+        local_reconciler.run_once()  # The cluster stays listed until a run finds no unsent email.
         assert (
             local_reconciler.cluster.id
             not in local_reconciler.reconciler.fleet_store.list_cluster_ids()

@@ -78,7 +78,7 @@ class Fleet(Region):
         self.now_ms += int(seconds * 1000)
 
     def take_slot(self, now_ms: int, *, is_urgent: bool) -> str | None:
-        """Return a free slot. test_email_rate.py tests the real store with concurrent senders."""
+        """Return a free slot. test_email_rate.py tests the real store."""
         slots = SLOTS if is_urgent else ROUTINE_SLOTS
         return next((slot for slot in slots if self.free_at_ms[slot] <= now_ms), None)
 

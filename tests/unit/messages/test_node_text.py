@@ -81,6 +81,7 @@ def render_everything(target: FieldPath, seed: int) -> str:
     rng = random.Random(seed)  # noqa: S311
     region, notifier = Region(), RecordingNotifier()
     region.arbiter = replace(region.arbiter, notifier=notifier)
+    region.ec2.dry_run = Mock(return_value=None)  # type: ignore[method-assign]
     failover = {"action": "failover", "cluster": "web", "target": "n2", "wait_seconds": 0}
     if target[0] == "request" or seed % 4 == 0:
         region.call_api({**failover, "request_id": "ops-1"})
