@@ -35,13 +35,15 @@ def _allowed_by(schema: dict[str, Any]) -> st.SearchStrategy[Any]:
         return st.sampled_from(schema["enum"])
     if "anyOf" in schema:
         return st.one_of([_allowed_by(subschema) for subschema in schema["anyOf"]])
+    if "type" not in schema:
+        return st.none() | st.integers() | st.text(max_size=8) | st.sampled_from(["n1", "failed"])
     strategies: dict[str, Callable[[], st.SearchStrategy[Any]]] = {
         "null": st.none,
         "boolean": st.booleans,
         "integer": lambda: st.integers(schema["minimum"], schema["maximum"]),
         "string": lambda: _strings_matching(schema["pattern"]),
         "array": lambda: st.lists(
-            _allowed_by(schema["items"]),
+            _allowed_by(schema.get("items", {})),
             min_size=schema.get("minItems", 0),
             max_size=schema["maxItems"],
         ),

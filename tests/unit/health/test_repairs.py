@@ -11,10 +11,10 @@ from eip_arbiter.dashboard.components import Buttons
 from eip_contract.report import (
     MissingService,
     ReasonCode,
-    ReportRejected,
     ResourceState,
     parse_report,
 )
+from eip_contract.validation import INVALID_NAME
 from eip_contract.vote import Ballot
 
 from tests.support.builders import N1, N2, NOW, address, node_report, snapshot, with_ec2_state
@@ -108,12 +108,12 @@ HOSTILE = ["a; reboot", "--force", "a --force", "$(id)", "a\n", "*"]
 
 
 @pytest.mark.parametrize("name", HOSTILE)
-def test_report_with_shell_text_or_an_option_as_its_subject_is_rejected(name: str) -> None:
-    with pytest.raises(ReportRejected, match="reason_subject"):
-        parse_report(node_report(reason_subject=name).to_detail())
+def test_shell_text_or_an_option_as_the_subject_of_a_report_is_replaced(name: str) -> None:
+    report = parse_report(node_report(reason_subject=name).to_detail())
+    assert report.resources["eip"].reason_subject == INVALID_NAME
 
 
-@pytest.mark.parametrize("name", ["nginx", "evil.example", *HOSTILE])
+@pytest.mark.parametrize("name", ["nginx", "evil.example", INVALID_NAME, *HOSTILE])
 def test_failed_service_is_put_in_a_command_only_if_its_name_is_safe(name: str) -> None:
     node = n1()
     assert node.report
