@@ -154,7 +154,8 @@ def test_function_roles_allow_exactly_the_required_actions(resources: dict[str, 
     # An operator's command never registers a node, so the API does not describe instances.
     api_actions, batch_read = common - {"ec2:DescribeInstances"}, {"dynamodb:BatchGetItem"}
     assert actions(statements(resources, "ApiRole")) == api_actions | batch_read | {
-        "dynamodb:Query"
+        "sns:ListSubscriptionsByTopic",
+        "dynamodb:Query",
     }
     assert actions(statements(resources, "ReconcilerRole")) == common | batch_read
     assert actions(statements(resources, "ArbitrationRole")) == common | {"sqs:SendMessage"}
