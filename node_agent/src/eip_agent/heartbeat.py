@@ -314,6 +314,7 @@ class Reporter:
             peers_without_aws=tuple(
                 sorted(snapshot.membership.without_aws - {snapshot.node_name})[:MAX_NODES]
             ),
+            fencing=report_rules.get_fencing_states(snapshot),
             agent_version=__version__,
             corosync_cluster=snapshot.services.cluster_name,
             # The resources whose IP is moved by another resource agent, such as `awseip`.

@@ -157,6 +157,35 @@ class ResourceStatus:
     merge_bans: frozenset[tuple[str, str]] = frozenset()
 
 
+class FenceEvent(NamedTuple):
+    """An entry of Pacemaker's fencing history.
+
+    Attributes:
+        target: The name of the node to fence.
+        status: `pending`, `failed` or `success`.
+        completed: When the attempt ended, in a format that sorts by time, or "" if it is pending.
+    """
+
+    target: str
+    status: str
+    completed: str
+
+
+@dataclass(frozen=True)
+class FencingProgress:
+    """The progress of fencing, which `pacemaker.fencing_progress` derives from successive polls.
+
+    Attributes:
+        states: The value of `NodeReport.fencing`.
+        unclean_at: By node name, when a poll last showed the node as unclean.
+        past_events: The events that ended before their target last became unclean.
+    """
+
+    states: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    unclean_at: Mapping[str, float] = dataclasses.field(default_factory=dict)
+    past_events: frozenset[FenceEvent] = frozenset()
+
+
 @dataclass(frozen=True)
 class ClusterView:
     """The cluster as Pacemaker on this node sees it: the parsed result of one poll.
@@ -171,6 +200,8 @@ class ClusterView:
         has_services: Whether this node runs any resource that its peer could start too.
         membership: The cluster's nodes and quorum.
         resources: The cluster's resources.
+        unclean: The nodes that Pacemaker must fence. It is empty if fencing is disabled.
+        fence_events: The recorded attempts to power off or reboot a node.
     """
 
     state: str = "unknown"
@@ -181,6 +212,8 @@ class ClusterView:
     has_services: bool = False
     membership: Membership = Membership()
     resources: ResourceStatus = ResourceStatus()
+    unclean: frozenset[str] = frozenset()
+    fence_events: frozenset[FenceEvent] = frozenset()
 
 
 @dataclass(frozen=True)
@@ -222,6 +255,7 @@ class ClusterHistory:
         uncontested: The last successful start of each resource that runs here, or that no peer can
             have tried to start since it stopped here.
         joined_at: When a poll last showed that this node or a peer had joined.
+        fencing: The progress of fencing.
     """
 
     seen_nodes: frozenset[str] = frozenset()
@@ -232,6 +266,7 @@ class ClusterHistory:
     fully_started_at: Mapping[str, float] = dataclasses.field(default_factory=dict)
     uncontested: Mapping[str, LastAction] = dataclasses.field(default_factory=dict)
     joined_at: float = NEVER
+    fencing: FencingProgress = FencingProgress()
 
 
 @dataclass(frozen=True)

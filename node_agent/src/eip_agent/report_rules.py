@@ -97,6 +97,11 @@ def list_health_failures(snapshot: NodeState) -> tuple[str, ...]:
     return () if snapshot.errors.cluster_poll else snapshot.pacemaker.health_problems
 
 
+def get_fencing_states(snapshot: NodeState) -> Mapping[str, str]:
+    """Return `NodeReport.fencing`, which is empty if Pacemaker's view is unavailable."""
+    return snapshot.history.fencing.states if snapshot.pacemaker.state in SETTLED_STATES else {}
+
+
 def choose_report_interval(
     snapshot: NodeState,
     settings: Settings,
@@ -346,6 +351,7 @@ def extract_significant_fields(report: NodeReport) -> tuple[object, ...]:
         report.public_ips,
         _get_request_state(report),
         report.peers,
+        tuple(report.fencing.items()),
         report.externally_managed,  # The resources whose IP is moved by another resource agent.
         report.ballot and report.ballot._replace(ring_age_ms=0),
         report.next_report_within_ms,

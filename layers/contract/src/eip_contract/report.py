@@ -22,6 +22,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Any, NamedTuple
 
+from eip_contract.fencing import read_fencing
 from eip_contract.service import ServiceStatus, read_service_status
 from eip_contract.validation import (
     INSTANCE_ID_PATTERN,
@@ -373,6 +374,7 @@ class NodeReport:
         agent_version: The release of the agent, for display. It is "" if the agent omits it.
         peers_without_aws: The names of the other members whose agents have announced in Pacemaker
             that their reports do not reach the arbiter.
+        fencing: One of `FENCING_STATES` for each node that is unclean or was just fenced, by name.
     """
 
     cluster_id: str
@@ -400,6 +402,7 @@ class NodeReport:
     unconfigured: tuple[str, ...] = ()
     agent_version: str = ""
     peers_without_aws: tuple[str, ...] = ()
+    fencing: Mapping[str, str] = dataclasses.field(default_factory=dict)
 
     @property
     def opens_challenge(self) -> bool:
@@ -418,6 +421,7 @@ class NodeReport:
             "absent_peers": list(self.absent_peers),
             "unconfigured": list(self.unconfigured),
             "peers_without_aws": list(self.peers_without_aws),
+            "fencing": dict(self.fencing),
             "followed": list(self.externally_managed),
             "left": self.is_uninstalled,
             "corosync_cluster": self.corosync_cluster,
@@ -462,7 +466,9 @@ def parse_report(detail: Any) -> NodeReport:
         raise ReportRejected("schema_version", _describe_version_mismatch(version))
     # Supply the defaults of the optional properties. An explicit null overrides the default, and is
     # then rejected as invalid.
-    reader = FieldReader({**{name: [] for name in _OPTIONAL_LISTS}, "left": False, **detail})
+    reader = FieldReader(
+        {**{name: [] for name in _OPTIONAL_LISTS}, "left": False, "fencing": {}, **detail}
+    )
     has_corosync_cluster = reader.has("corosync_cluster")
     report = NodeReport(
         cluster_id=reader.read_string("cluster_id"),
@@ -489,6 +495,7 @@ def parse_report(detail: Any) -> NodeReport:
         corosync_cluster=reader.read_string("corosync_cluster") if has_corosync_cluster else "",
         agent_version=reader.read_string("agent_version") if reader.has("agent_version") else "",
         peers_without_aws=reader.read_strings("peers_without_aws", NAME_PATTERN, MAX_NODES),
+        fencing=read_fencing(reader.read_object("fencing", MAX_NODES)),
         is_uninstalled=reader.read_boolean("left"),
         externally_managed=reader.read_strings("followed", NAME_PATTERN, MAX_RESOURCES),
         ballot=_read_ballot(reader) if "ballot" in detail else None,

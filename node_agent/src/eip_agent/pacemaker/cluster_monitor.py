@@ -39,6 +39,7 @@ from eip_agent.ownership import (
 )
 from eip_agent.pacemaker.corosync import LinkQueryError, QuorumMode
 from eip_agent.pacemaker.crm_mon import is_xml, list_cluster_nodes, parse_crm_mon
+from eip_agent.pacemaker.fencing_progress import track_fencing
 from eip_agent.pacemaker.probe_check import RESOURCE_AGENT, ProbeCheck
 from eip_agent.pacemaker.reasons import find_stop_reasons
 from eip_agent.resources import apply_released_flag
@@ -182,6 +183,7 @@ class ClusterMonitor:
             view.state not in ("online", "standby")
             or find_lost_peers(snapshot)
             or is_membership_new
+            or snapshot.history.fencing.states
             or view.resources.duplicates
             or view.resources.merge_bans
             or snapshot.services.is_in_grace_period
@@ -311,6 +313,7 @@ class ClusterMonitor:
                 for name, role in {**view.resources.roles, **settled_roles}.items()
             },
             partially_started_since=partially_started_since,
+            fencing=track_fencing(previous.history.fencing, view, polled_at),
             uncontested=find_uncontested(previous, view),
             peer_instance_ids=peer_ids[:MAX_NODES],
             seen_nodes=previous.history.seen_nodes | set(view.membership.members),

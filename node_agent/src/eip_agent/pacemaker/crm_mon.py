@@ -20,7 +20,7 @@ from itertools import chain
 
 from eip_contract.validation import INSTANCE_ID_PATTERN, NAME_PATTERN
 
-from eip_agent.node_state import ClusterView, Grant, Membership, MoveBan, ResourceStatus
+from eip_agent.node_state import ClusterView, FenceEvent, Grant, Membership, MoveBan, ResourceStatus
 
 RC_DISCONNECTED = 102
 """The exit status and `<status code>` of `crm_mon` if Pacemaker is not running on this node."""
@@ -129,6 +129,16 @@ def parse_crm_mon(text: str, node_name: str, watched: Iterable[str]) -> ClusterV
         has_services=any(_is_service_on(each, local_name) for each in root.iter("resource")),
         membership=membership,
         resources=_parse_resources(root, local_name, membership.node_ids, watched),
+        unclean=frozenset(
+            name
+            for name, node in valid_nodes.items()
+            if is_true(node, "unclean") and not is_fencing_disabled(root)
+        ),
+        fence_events=frozenset(
+            FenceEvent(event.get("target", ""), event.get("status", ""), event.get("completed", ""))
+            for event in root.iterfind("fence_history/fence_event")
+            if event.get("action") != "on"
+        ),
     )
 
 
@@ -168,6 +178,12 @@ def get_cluster_options(root: ET.Element) -> Mapping[str, str]:
     """Return the effective values of the cluster options that `crm_mon` shows."""
     options = root.find("summary/cluster_options")
     return {} if options is None else options.attrib
+
+
+def is_fencing_disabled(root: ET.Element) -> bool:
+    """Return True if fencing is known to be disabled. The option's name depends on the version."""
+    options = get_cluster_options(root)
+    return options.get("fencing-enabled", options.get("stonith-enabled")) == "false"
 
 
 def is_true(element: ET.Element, attribute: str) -> bool:

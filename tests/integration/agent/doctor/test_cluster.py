@@ -24,12 +24,6 @@ def test_recommended_corosync_configuration_passes() -> None:
     [
         (
             "config.totem.token (u32) = 1000",
-            "config.totem.token (u32) = 9000",
-            "warning",
-            "10.2 to 11.2 s",
-        ),
-        (
-            "config.totem.token (u32) = 1000",
             "config.totem.token (u32) = 300",
             "warning",
             "token 300 ms",
@@ -87,6 +81,17 @@ def test_quorum_check_counts_votes_when_two_node_is_not_set(
     *_, finding = cluster.check_corosync(cmap, quorum, policy)
     assert (finding.check, finding.level) == ("Corosync quorum", level)
     assert expected in finding.message
+
+
+@pytest.mark.parametrize("token_ms", [3000, 9000, 30000])
+@pytest.mark.parametrize("may_fence", [True, False])
+def test_long_token_is_a_note_and_a_fenced_cluster_keeps_it(token_ms: int, may_fence: bool) -> None:
+    cmap = replace_once(
+        CMAP, "config.totem.token (u32) = 1000", f"config.totem.token (u32) = {token_ms}"
+    )
+    token = next(cluster.check_corosync(cmap, QUORUM, may_fence=may_fence))
+    assert token.level == "note"
+    assert token.remediation.startswith("Keep this value") is may_fence
 
 
 def test_debian_default_token_is_only_a_note() -> None:

@@ -234,6 +234,7 @@ _REPORT = Codec(
     is_uninstalled="lf",
     agent_version="v",
     unconfigured="uc",
+    fencing="fe",
     peers_without_aws="pw",
     externally_managed=key.EXTERNALLY_MANAGED,
     ballot=Key(key.BALLOT, lambda raw: _decode_list(Ballot, raw)),

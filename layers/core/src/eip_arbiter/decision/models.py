@@ -164,6 +164,7 @@ class LastReport:
         unconfigured: The IDs of the instances that are not in the node's Corosync node list.
         agent_version: The release of the agent, for display. It is "" if the agent omits it, and
             while the node awaits a grant.
+        fencing: The fencing state of each node that is unclean or was just fenced, by node name.
         peers_without_aws: The names of the members whose agents run but cannot reach the arbiter.
     """
 
@@ -189,6 +190,7 @@ class LastReport:
     unconfigured: tuple[str, ...] = ()
     agent_version: str = ""
     peers_without_aws: tuple[str, ...] = ()
+    fencing: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def sent_at_ms(self) -> int:
@@ -221,6 +223,7 @@ class LastReport:
             externally_managed=report.externally_managed,
             peers_without_aws=report.peers_without_aws,
             ballot=report.ballot,
+            fencing=dict(report.fencing),
             unconfigured=report.unconfigured,
         )
 

@@ -13,9 +13,10 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 
+from eip_contract.fencing import FAILED, PENDING, REQUIRED
 from eip_contract.vote import SYNC_TIMEOUTS_MS
 
-from eip_agent.node_state import ClusterView
+from eip_agent.node_state import ClusterView, FencingProgress
 from eip_agent.pacemaker.cib import (
     Cib,
     ClusterTooLargeError,
@@ -29,6 +30,7 @@ from eip_agent.pacemaker.crm_mon import (
     find_top_level,
     get_cluster_options,
 )
+from eip_agent.pacemaker.fencing_progress import track_fencing
 from eip_agent.pacemaker.forecast.fencing import FencingForecast
 from eip_agent.pacemaker.forecast.simulation import Scenario, Simulation
 from eip_agent.system import CommandError
@@ -56,7 +58,6 @@ QDEVICE_UNIT_PATH = "/etc/systemd/system/corosync-qdevice.service"
 
 _MIN_TOKEN_MS = 500
 _RECOMMENDED_TOKEN_MS = 1000
-_MAX_TOKEN_MS = 5000
 # The extra time that the remaining nodes may need after the token and consensus timeouts.
 _ELECTION_MS = 1000
 
@@ -84,6 +85,7 @@ def check_corosync(
     quorum_output: str,
     no_quorum_policy: str = "",
     has_unit_and_constraint: bool = True,
+    may_fence: bool = True,
 ) -> Iterator[Finding]:
     """Check Corosync's token timeout, quorum and quorum device.
 
@@ -94,6 +96,7 @@ def check_corosync(
         has_unit_and_constraint: True if both the systemd unit and the location constraint from
             `eip-agent setup --quorum-device` exist. It is ignored unless the arbiter is the quorum
             device.
+        may_fence: False if fencing is known to be disabled.
     """
     cmap = dict(_CMAP_ENTRY.findall(cmap_output))
     token_ms = int(cmap.get("runtime.config.totem.token", "0"))
@@ -102,7 +105,7 @@ def check_corosync(
         message = "corosync-cmapctl printed no settings: Corosync is stopped, or access was denied"
         yield failure("Corosync", message, "Run the doctor as root while Corosync is running.")
         return
-    yield _check_token(token_ms, consensus_ms)
+    yield _check_token(token_ms, consensus_ms, may_fence=may_fence)
 
     node_count = sum(1 for key in cmap if re.fullmatch(r"nodelist\.node\.\d+\.nodeid", key))
     is_arbiter_quorum_device = cmap.get("quorum.device.model") == QDEVICE_MODEL
@@ -117,7 +120,7 @@ def check_corosync(
         yield _check_quorum(node_count, is_two_node_set, quorum_output, no_quorum_policy)
 
 
-def _check_token(token_ms: int, consensus_ms: int) -> Finding:
+def _check_token(token_ms: int, consensus_ms: int, *, may_fence: bool) -> Finding:
     """Check the token timeout, which determines how quickly Corosync detects a lost node."""
     check = "Corosync token"
     min_seconds = (token_ms + consensus_ms) / 1000
@@ -127,12 +130,17 @@ def _check_token(token_ms: int, consensus_ms: int) -> Finding:
         f" {max_seconds:.1f} s"
     )
     remediation = f"Set `token: {_RECOMMENDED_TOKEN_MS}` in corosync.conf on all nodes"
-    if token_ms > _MAX_TOKEN_MS:
-        return warning(check, message, f"{remediation}.")
     if token_ms < _MIN_TOKEN_MS:
         return warning(check, message, f"{remediation}, so that a brief stall causes no failover.")
     if token_ms > _RECOMMENDED_TOKEN_MS:
-        return note(check, message, f"{remediation} to detect a lost node in 2.2 to 3.2 s.")
+        if may_fence:
+            advice = "Keep this value. With a shorter token, a brief stall can get a node fenced."
+        else:
+            advice = (
+                "A shorter token detects a lost node sooner. Keep this value if you plan to enable"
+                " fencing, or if your software vendor requires it."
+            )
+        return note(check, message, advice)
     return ok(check, message)
 
 
@@ -339,7 +347,11 @@ def _check_fencing(cib: Cib, view: ClusterView) -> Iterator[Finding]:
     if errors:
         message = f"crm_verify found errors, starting with: {errors[0]}"
         yield warning("Pacemaker configuration", message, "Run: crm_verify --live-check --verbose")
-    if enabled == "true":
+    if view.unclean:
+        yield from check_unclean_nodes(view)
+    elif enabled == "true" and len(view.membership.members) == 1:
+        yield note(_FENCING_CHECK, "fencing was not checked, because no other node is online")
+    elif enabled == "true":
         yield from _check_nodes_can_be_fenced(cib, view)
     elif enabled == "false":
         message = "fencing is disabled; the arbiter keeps the IP on one node but protects no data"
@@ -347,6 +359,15 @@ def _check_fencing(cib: Cib, view: ClusterView) -> Iterator[Finding]:
     elif enabled is None:
         message = "crm_mon does not show whether fencing is enabled"
         yield warning(_FENCING_CHECK, message, "Run: pcs property")
+
+
+def check_unclean_nodes(view: ClusterView) -> Iterator[Finding]:
+    """Report each node that Pacemaker must fence before it can recover resources."""
+    phrases = {FAILED: "failed to fence", PENDING: "is fencing", REQUIRED: "has yet to fence"}
+    for node, state in track_fencing(FencingProgress(), view, 0.0).states.items():
+        message = f"Pacemaker {phrases[state]} {node}, and recovers nothing until that succeeds"
+        build = failure if state == FAILED else warning
+        yield build(_FENCING_CHECK, message, f"Run: stonith_admin --history {node} --verbose")
 
 
 def _run_crm_verify(cib: Cib) -> list[str]:

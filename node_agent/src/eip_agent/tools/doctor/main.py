@@ -17,7 +17,11 @@ from eip_agent.config import Settings, SettingsError, load_settings
 from eip_agent.node_state import ClusterView
 from eip_agent.pacemaker.cib import Cib
 from eip_agent.pacemaker.cluster_monitor import CrmMonCommand
-from eip_agent.pacemaker.crm_mon import OUTVOTED_CONSTRAINT, get_cluster_options
+from eip_agent.pacemaker.crm_mon import (
+    OUTVOTED_CONSTRAINT,
+    get_cluster_options,
+    is_fencing_disabled,
+)
 from eip_agent.tools.doctor import aws, cluster, node
 from eip_agent.tools.doctor.findings import (
     LEVELS,
@@ -141,11 +145,13 @@ def _run_cluster_checks(
     that has its floating IP.
     """
     no_quorum_policy = ""  # An empty value means that the policy is unknown.
+    may_fence = True
     has_constraint = True  # Do not report the constraint as missing if the CIB is unreadable.
     with tempfile.TemporaryDirectory(prefix="eip-agent-doctor-") as directory:
         try:
             cib = Cib.copy_live(settings, directory)
             no_quorum_policy = get_cluster_options(cib.status).get("no-quorum-policy", "")
+            may_fence = not is_fencing_disabled(cib.status)
             # `eip-agent setup --quorum-device` creates this constraint. It bans all resources from
             # an outvoted node, which is a node that has lost the quorum device's vote.
             constraint = cib.root.find(f".//rsc_location[@id='{OUTVOTED_CONSTRAINT}']")
@@ -160,6 +166,7 @@ def _run_cluster_checks(
         node.get_output("corosync-quorumtool", "-s"),
         no_quorum_policy,
         has_unit_and_constraint=has_constraint and os.path.exists(cluster.QDEVICE_UNIT_PATH),
+        may_fence=may_fence,
     )
     return [*corosync_findings, *pacemaker_findings]
 
