@@ -29,7 +29,7 @@ class Email:
     @property
     def node(self) -> str | None:
         """The node on which to run the first command, or None for the operator's workstation."""
-        match = re.search(r"Run the suggested command as root on (\S+)", self.text)
+        match = re.search(r" as root on (\S+)", self.text)
         return match[1] if match else None
 
 

@@ -75,7 +75,7 @@ _failover_options = options.combine(
     _timeout_option,
     click.option("--wait/--no-wait", default=True, help="Show progress until the request ends."),
     click.option(
-        "--force", is_flag=True, help="Clear the target's failures, bans and standby mode."
+        "--force", is_flag=True, help="Clear the target's failures, manual bans and standby mode."
     ),
     _move_options,
 )

@@ -303,3 +303,12 @@ def test_dry_run_warns_while_any_node_reports_a_missing_promotion_order(
     assert (warning["code"], warning["resource"]) == ("starts_before_promotion", "eip")
     local.deliver(web.runs("n1"))
     assert local.request_failover(web, action=action, dry_run=True)["warnings"] == []
+
+
+@pytest.mark.parametrize("force", [False, True])
+def test_dry_run_warns_if_the_target_has_lost_an_active_node_that_is_not_off(
+    web: Cluster, local: LocalArbiter, force: bool
+) -> None:
+    local.deliver(web.stands_by("n2", lost=("n1",)))
+    (warning,) = local.request_failover(web, force=force, dry_run=True)["warnings"]
+    assert warning["code"] == "not_powered_off"

@@ -126,3 +126,15 @@ def test_plan_excludes_a_node_that_just_failed(cluster: Cluster, local: LocalArb
     local.deliver(cluster.runs("n2", lost=("n1",), for_ms=0))
     (address,) = local.query("plan", cluster, node="n2")["addresses"]
     assert (address["from"], address["to"], address["pacemaker"]) == ("n2", None, {})
+
+
+@pytest.mark.parametrize("force", [False, True])
+def test_configured_constraint_refuses_a_failover_but_an_agents_ban_can_be_forced(
+    cluster: Cluster, local: LocalArbiter, force: bool
+) -> None:
+    banned: dict[str, Any] = {**BANNED, "reason_code": ReasonCode.BANNED_BY_CONSTRAINT}
+    report_prediction(cluster, local, **banned, reason_subject="location-eip-n2--INFINITY")
+    with pytest.raises(RefusedError, match="change or delete the constraint"):
+        local.request_failover(cluster, force=force, dry_run=True)
+    local.deliver(cluster.stands_by("n2", **banned, reason_subject="eip-arbiter-outvoted"))
+    assert local.request_failover(cluster, force=True, dry_run=True)["outcome"] == "would-move"

@@ -97,7 +97,7 @@ def test_remediation_command_is_the_same_on_every_channel_and_runs_as_printed(
     assert (silenced.status, "is silenced until" in silenced.out) == (0, True)
     result = run(*remediation.split()[1:], "--yes", "--no-wait")
     assert result.status == 0, result.err
-    assert "clear the bans, failures and standby mode of n2, start the service" in result.err
+    assert "clear the manual bans, failures and standby mode of n2, start the service" in result.err
     assert channels.cluster.address.request is not None
 
 

@@ -132,7 +132,7 @@ class TestReadiness:
         assert local_reconciler.problems == (
             "n2 cannot get the floating IP: an EC2 dry run failed with UnauthorizedOperation. "
             "The arbiter is denied ec2:AssociateAddress, probably because of a missing tag or a "
-            "service control policy. The suggested command needs the ec2:CreateTags permission."
+            "service control policy. Restoring the tag needs the ec2:CreateTags permission."
         )
 
     def test_dry_run_error_is_kept_until_next_dry_run(

@@ -229,7 +229,7 @@ def test_down_cluster_offers_forced_failover_and_explains_its_effect() -> None:
     assert list(buttons)[1:] == ["Refresh", "Force a failover to n2", "Silence for a day"]
     request, prompt = buttons["Force a failover to n2"]
     assert (request["action"], request["target"], request["force"]) == ("failover", "n2", True)
-    assert "clear bans, failures and standby mode on n2 and start the service" in prompt
+    assert "clear manual bans, failures and standby mode on n2 and start the service" in prompt
     (command,) = [node.get_text() for node in PAGES["mail"].root.walk() if node.tag == "code"]
     assert command.startswith("eip-arbiter failover mail --to n2 --force --stack ")
 

@@ -139,6 +139,12 @@ DOWN = {
     ),
     "one node in standby mode, another available": (
         assess(n1(ago_ms=35_000), n2(**LOST_N1, pacemaker_state="standby"), n2(3, **LOST_N1)),
+        DOCTOR, "n2 is in standby mode.",
+    ),
+    "one node in standby mode, another with a refused start": (
+        assess(
+            n1(ago_ms=35_000), n2(**LOST_N1, pacemaker_state="standby"), n2(3, **LOST_N1, claim=7)
+        ),
         "failover web --to n3 --force", "n2 is in standby mode.",
     ),
     "only standby node tagged nofailover": (

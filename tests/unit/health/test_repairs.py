@@ -72,7 +72,7 @@ def test_red_node_that_serves_is_degraded_but_not_down(could_run: bool | None) -
 def test_forced_failover_to_a_red_node_is_offered_only_if_pacemaker_tolerates_it(
     could_run: bool | None, action: str
 ) -> None:
-    survivor = n2(**LOST_N1, health_failures=("red",), could_run=could_run)
+    survivor = n2(**LOST_N1, health_failures=("red",), could_run=could_run, claim=7)
     problem = assess(with_ec2_state("stopped", n1()), survivor).problems[0]
     assert problem.remediation["action"] == action
 

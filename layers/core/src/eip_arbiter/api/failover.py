@@ -30,6 +30,8 @@ import contextlib
 from dataclasses import dataclass, replace
 from typing import Any
 
+from eip_contract.report import ReasonCode
+
 from eip_arbiter.api.requests import (
     ConflictError,
     Dependencies,
@@ -57,7 +59,7 @@ from eip_arbiter.decision.models import (
     fingerprint_prefix,
 )
 from eip_arbiter.health import outages, readiness
-from eip_arbiter.health.move_warnings import list_move_warnings
+from eip_arbiter.health.move_warnings import list_move_warnings, list_power_off_warnings
 from eip_arbiter.health.problems import describe_progress
 from eip_arbiter.ports import Ec2Error, StoreError
 
@@ -85,6 +87,13 @@ of those five requests and of the moves that they caused.
 
 FORCE_HINT = "use `force` to override"
 """The remediation for a refusal that `force` overrides."""
+
+_CHANGE_BY_REASON: dict[ReasonCode | None, str] = {
+    ReasonCode.BANNED_BY_CONSTRAINT: "change or delete the constraint",
+    ReasonCode.RESOURCE_DISABLED: "enable the resource",
+    ReasonCode.STOP_ALL_RESOURCES: "unset stop-all-resources",
+}
+"""What an operator must change in Pacemaker's configuration before a failover can work."""
 
 
 @dataclass(frozen=True)
@@ -158,7 +167,7 @@ def request_failover(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         request_id: The ID of the failover request. The default is Lambda's request ID.
         wait_seconds: How long to wait for the outcome. The default is `MAX_WAIT_SECONDS`.
         force: If true, allow a target that automatic failover would skip. The target's agent then
-            clears whatever keeps Pacemaker from using the node: bans, failures and standby mode.
+            clears the node's failures, its standby mode and the bans of `crm_resource`.
         dry_run: If true, only check whether the request would be accepted.
 
     Returns:
@@ -204,10 +213,12 @@ def request_failover(deps: Dependencies, payload: Payload) -> dict[str, Any]:
             raise RefusedError(reason, RefusalCode.ACTIVE_NODE_UNHEALTHY, hint="use `failover`")
         _check_ec2_dry_run(deps.arbiter, move)
         if move.dry_run:
-            cleanup = f"clear the bans, failures and standby mode of {move.target.name}"
+            cleanup = f"clear the manual bans, failures and standby mode of {move.target.name}"
             forced_steps = f"{cleanup}, start the service there, and " if move.force else ""
             plan = f"Pacemaker would {forced_steps}move {move.description}"
-            warnings = [warning._asdict() for warning in list_move_warnings(context)]
+            risks = list_move_warnings(context)
+            risks += [] if move.target is context.holder else list_power_off_warnings(context)
+            warnings = [warning._asdict() for warning in risks]
             return {**move.build_dry_run_response(plan), "warnings": warnings}
         try:
             new_state = _save_request(deps.arbiter, payload.action, move, request)
@@ -385,6 +396,8 @@ def _check_failover(move: _Move, expected_holder: str) -> None:
     if reason := refusal or readiness.unreachable_reason(context, target):
         hint = "if the service runs there without Pacemaker, use `move-ip` to move the address"
         raise RefusedError(f"{target.name} {reason}, so it cannot take over; {hint}")
+    for ip_context in map(context.for_address, context.group):
+        _check_configuration(ip_context, target)
     if move.force:
         return
     # When the arbiter refuses a claim, the service fails to start and Pacemaker bans the node. The
@@ -396,6 +409,17 @@ def _check_failover(move: _Move, expected_holder: str) -> None:
         if reason := rules.target_refusal_reason(ip_context, target, force=False) or cannot_run:
             message = f"{target.name} {reason}"
             raise RefusedError(message, RefusalCode.FORCE_REQUIRED, hint=FORCE_HINT)
+
+
+def _check_configuration(context: RuleContext, target: Node) -> None:
+    """Refuse a target that Pacemaker's configuration excludes, which `force` does not change."""
+    reported = readiness.get_reported_resource(context, target)
+    change = _CHANGE_BY_REASON.get(reported.reason_code)
+    # The agents remove their own constraints as needed.
+    is_temporary = reported.reason_subject.startswith("eip-arbiter-")
+    if change and not is_temporary and (reason := readiness.cannot_run_reason(context, target)):
+        hint = f"even a forced failover does not override that, so {change} first"
+        raise RefusedError(f"{target.name} {reason}; {hint}")
 
 
 def _check_manual_move(context: RuleContext, move: _Move) -> None:

@@ -26,6 +26,8 @@ SCHEMA_VERSION = 3
 # minute, so that an external monitor can detect when the heartbeats stop.
 ADDRESS_MOVED, HEARTBEAT = "Address Moved", "Heartbeat"
 PROBLEM_OPENED, PROBLEM_RESOLVED = "Problem Opened", "Problem Resolved"
+PROBLEM_PROGRESS = "Problem Progress"
+"""The type of a notification that is only written to the cluster's history, and is never sent."""
 
 EVENT, EMAIL = CHANNELS = ("event", "email")
 """The delivery channels, which are EventBridge and SNS. Each works without the other."""
@@ -57,6 +59,8 @@ class Notification:
     @property
     def channels(self) -> tuple[str, ...]:
         """Return the channels to deliver to. A notification marked `quiet` is not emailed."""
+        if self.detail_type == PROBLEM_PROGRESS:
+            return ()
         return (EVENT,) if self.detail.get("quiet") else CHANNELS
 
 

@@ -117,6 +117,7 @@ _PROBLEM = Codec(
     is_unconfirmed="is_unconfirmed",
     zone="zone",
     is_repair="is_repair",
+    wait_stage="wait_stage",
 )
 _ALERT_STATE = Codec(
     AlertState,
@@ -126,6 +127,7 @@ _ALERT_STATE = Codec(
     notified_severity=Key("notified_severity", _build_choice_decoder(("", *SEVERITIES))),
     notified_zone="notified_zone",
     awaits_repair="awaits_repair",
+    reported_stages="reported_stages",
     notified_at_ms="notified_at_ms",
     cleared_at_ms=Key("cleared_at_ms", always=True),
 )

@@ -27,7 +27,11 @@ from eip_arbiter.health.models import (
     WARNING,
     Problem,
 )
-from eip_arbiter.health.move_warnings import MoveWarning, list_move_warnings
+from eip_arbiter.health.move_warnings import (
+    MoveWarning,
+    list_move_warnings,
+    list_power_off_warnings,
+)
 from eip_arbiter.health.outages import describe_switchover_blocker
 
 SEVERITY_CLASSES = {CRITICAL: "bad", WARNING: "warn", INFO: "dim", None: "good"}
@@ -49,7 +53,10 @@ _ACTION_TEXTS = {
     "failover": ("Fail over to {name}", "The service will move even without the active node."),
     "forced-failover": (
         "Force a failover to {target}",
-        "Pacemaker will clear bans, failures and standby mode on {target} and start the service.",
+        (
+            "Pacemaker will clear manual bans, failures and standby mode on {target} "
+            "and start the service."
+        ),
     ),
     "switchover": (
         "Switch over to {name}",
@@ -152,9 +159,13 @@ class Buttons:
         can_be_silenced = problem.kind not in (*PLANNED_KINDS, "unreadable")
         if can_be_silenced and not problem.silenced_until_ms:
             requests.append({"action": "silence", "problem": problem.key, "minutes": 24 * 60})
+        # The details of a problem include the precautions for the failover that it suggests.
         return [
             self.render_action(
-                problem.cluster, request, problem.message, move_warnings=move_warnings
+                problem.cluster,
+                request,
+                problem.full_message if "target" in request else problem.message,
+                move_warnings=move_warnings,
             )
             for request in requests
         ]
@@ -177,9 +188,8 @@ class Buttons:
             "active_node": context.node_name(context.address.holder),
             "target": target.instance_id,
         }
-        return self.render_action(
-            context.state.cluster_id, request, status, target_name, list_move_warnings(context)
-        )
+        warnings = [*list_move_warnings(context), *list_power_off_warnings(context)]
+        return self.render_action(context.state.cluster_id, request, status, target_name, warnings)
 
     def render_action(
         self,

@@ -36,7 +36,7 @@ def build_repair(context: RuleContext, findings: Ec2Findings | None) -> Repair:
     `findings` is None unless the last periodic check ran after the duplicate had appeared.
     """
     command = f"eip-agent stop-duplicates {context.address.resource} --keep"
-    location = "Run the suggested command as root on every other node"
+    location = "Stop the duplicate as root on every other node"
     node = _find_confirmed_holder(context, findings)
     if node is None:
         advice = f"check in EC2 which node has {context.address.ip}, and replace NODE with its name"

@@ -91,6 +91,7 @@ class Problem:
         zone: The node's Availability Zone if the problem is an unreachable node, or else "".
         is_repair: True if `command` removes the cause on a node or in EC2, as `details` explains.
             `remediation` is then an alternative, which the dashboard can offer as a button.
+        wait_stage: The `Wait.stage` that `details` describes, or "" if Pacemaker is not waiting.
     """
 
     cluster: str
@@ -108,6 +109,7 @@ class Problem:
     is_unconfirmed: bool = False
     zone: str = ""
     is_repair: bool = False
+    wait_stage: str = ""
 
     @property
     def key(self) -> str:
@@ -153,6 +155,7 @@ class AlertState:
         notified_zone: `Problem.zone` when the last alert was sent. A booting node is reachable
             before it is healthy, and its resolution still belongs in the zone's email.
         awaits_repair: True if the last alert reported an outage without a command that ends it.
+        reported_stages: The values of `Problem.wait_stage` that the open alert has reported.
     """
 
     problem: Problem
@@ -162,6 +165,7 @@ class AlertState:
     cleared_at_ms: int = 0
     notified_zone: str = ""
     awaits_repair: bool = False
+    reported_stages: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

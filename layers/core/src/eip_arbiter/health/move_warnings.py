@@ -1,17 +1,19 @@
 """Risks that an operator should know about before requesting a switchover or a failover.
 
-Unlike a problem, a warning causes no alert and does not change a cluster's status, because the
-service is running and can fail over. A warning never makes the arbiter refuse a request.
+Unlike a problem, a warning causes no alert and does not change a cluster's status.
+A warning never makes the arbiter refuse a request.
 """
 
 from __future__ import annotations
 
 from typing import NamedTuple
 
+from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
-from eip_arbiter.health.readiness import list_reachable_reports
+from eip_arbiter.health.readiness import list_reachable_reports, unreachable_reason
 
 STARTS_BEFORE_PROMOTION = "starts_before_promotion"
+NOT_POWERED_OFF = "not_powered_off"
 
 
 class MoveWarning(NamedTuple):
@@ -49,3 +51,25 @@ def list_move_warnings(context: RuleContext) -> list[MoveWarning]:
         )
         for name in sorted(resources)
     ]
+
+
+def list_power_off_warnings(context: RuleContext) -> list[MoveWarning]:
+    """Return a warning if a failover might leave the service running on the IP's holder.
+
+    There is no such risk if EC2 shows the holder as off, or if the holder is reporting and is in
+    contact with all other nodes. An instance that is only "stopping" can run for several minutes.
+    """
+    node = context.holder
+    if node is None or liveness.shutdown_state(node) in ("stopped", "terminated"):
+        return []
+    is_lost = any(
+        node.name in peer.suspects or (peer.members and node.name not in peer.members)
+        for peer in list_reachable_reports(context)
+    )
+    if not (is_lost or unreachable_reason(context, node)):
+        return []
+    message = (
+        f"First confirm that {node.name} ({node.instance_id}) is powered off. Otherwise, the "
+        "service can run on both nodes and corrupt its data"
+    )
+    return [MoveWarning(NOT_POWERED_OFF, context.address.resource, message)]

@@ -21,6 +21,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from typing import Any
 
+from eip_contract.fencing import FENCED
 from eip_contract.report import OUTAGE_GRACE_MS
 from eip_contract.service import DISABLED, RUNNING, UNMANAGED
 
@@ -40,6 +41,7 @@ from eip_arbiter.health.models import (
     Ec2Findings,
     Problem,
 )
+from eip_arbiter.health.move_warnings import list_power_off_warnings
 from eip_arbiter.health.outages import Outage
 from eip_arbiter.health.readiness import (
     find_witness_of_lost_aws,
@@ -48,8 +50,11 @@ from eip_arbiter.health.readiness import (
 )
 from eip_arbiter.health.remediation import (
     Repair,
-    explain_no_takeover,
+    build_split_brain_repair,
+    explain_outage,
+    find_failed_resources,
     find_outage_repair,
+    find_outage_wait,
     find_repair,
     suggest_move,
     suggest_remediation,
@@ -63,6 +68,7 @@ from eip_arbiter.health.serving import (
     list_service_resources,
     observe_service,
 )
+from eip_arbiter.health.waits import find_wait
 from eip_arbiter.text import build_command, format_age, format_deadline, join_names, sanitize
 
 URGENT_GRACE_MS = 20_000
@@ -366,6 +372,13 @@ def _choose_outage_grace_ms(health: AddressHealth, remediation: Mapping[str, Any
     missing = readiness.get_holder_resource(context).missing_service
     if missing and missing.is_fault and health.running_nodes:
         return OUTAGE_GRACE_MS
+    # Corosync's timeout and fencing can take minutes, and the recovery only begins after them.
+    if (
+        (wait := find_outage_wait(context, health.findings))
+        and wait.stage != FENCED
+        and not request
+    ):
+        return OUTAGE_GRACE_MS
     move_age_ms = context.now_ms - address.changed_at_ms
     is_in_progress = (
         # The suggested action is "status" only if recovery is already in progress.
@@ -461,12 +474,15 @@ class _ProblemFinder:
             if not readiness.list_reachable_reports(context):
                 message = f"DOWN (unconfirmed): no node in {label} is reporting"
         remediation = suggest_remediation(context, health.findings)
+        warnings = list_power_off_warnings(context) if remediation.get("force") else []
+        wait = find_outage_wait(context, health.findings)
         return self._build(
             "down",
             get_service_name(context),
             message,
-            outage.reason,
-            *explain_no_takeover(context, health.readiness),
+            *explain_outage(context, health.findings, outage, health.readiness),
+            *(warning.message for warning in warnings),
+            wait_stage=wait.stage if wait else "",
             severity=CRITICAL,
             remediation=remediation,
             repair=find_outage_repair(context, health.findings, remediation),
@@ -503,7 +519,7 @@ class _ProblemFinder:
             impact = sanitize(
                 f"after a partition, Pacemaker would not stop a duplicate of {member}"
             )
-            repair = Repair("run the suggested command as root on a node", "eip-agent setup")
+            repair = Repair("repeat the setup as root on a node", "eip-agent setup")
             yield self._build(
                 "inherited-block", service, message, impact, severity=WARNING, repair=repair
             )
@@ -517,11 +533,15 @@ class _ProblemFinder:
         names = [node.name for node in standbys if readiness.is_split_from_holder(context, node)]
         if names:
             message = f"split-brain, {join_names(names)} cannot reach {holder.name}"
-            details = f"{holder.name} keeps the floating IP", "check the network between the nodes"
+            details = [f"{holder.name} keeps the floating IP"]
+            details += [wait.message] if (wait := find_wait(context)) else []
+            repair = build_split_brain_repair(holder)
             # If another node has requested the IP, the time at which the arbiter refused that
             # request is used as the start of the split-brain. Otherwise, the start is unknown (0).
             refusal = context.address.replies.get(context.address.split_brain_claimant or "")
-            problem = self._build("split-brain", "", message, *details, severity=WARNING)
+            problem = self._build(
+                "split-brain", "", message, *details, severity=WARNING, repair=repair
+            )
             yield replace(
                 problem, since_ms=refusal.at_ms if refusal else 0, grace_ms=URGENT_GRACE_MS
             )
@@ -678,7 +698,12 @@ class _ProblemFinder:
         if liveness.shutdown_state(node) == "terminated" and node is not context.holder:
             fields["remediation"] = {"action": "remove-node", "node": node.instance_id}
             advice = "replace the instance"
-        details = [f"{node.name} {reason}", *([] if repair else [advice])]
+        details = [f"{node.name} {reason}"]
+        if wait := find_wait(context, node):
+            details.append(wait.message)
+            fields["wait_stage"] = wait.stage
+        elif not repair:
+            details.append(advice)
         return self._build("node", node.instance_id, message, *details, repair=repair, **fields)
 
     def _build_for_unverified(self, context: RuleContext, node: Node) -> Problem:
@@ -727,7 +752,9 @@ class _ProblemFinder:
         # A detail is not capitalized if it starts with a node name, a resource name or an instance
         # ID, because capitalizing would change the name.
         node_names = (node.name for node in self.state.nodes.values())
-        names = (*node_names, *self.state.addresses, *self.state.nodes)
+        failures = (find_failed_resources(health.context) for health in self.addresses)
+        failed_names = (f"{name} failed" for each in failures for name in each.values())
+        names = (*node_names, *failed_names, *self.state.addresses, *self.state.nodes)
         texts = (text if text.startswith(names) else text[0].upper() + text[1:] for text in details)
         paragraph = " ".join(f"{text}." for text in texts)
         return Problem(cluster, subject, kind, severity, f"{prefix}{message}.", paragraph, **fields)

@@ -30,6 +30,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 
 from eip_contract.report import ReasonCode, ResourceState
+from eip_contract.validation import SUBJECT_PATTERN
 
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
@@ -167,6 +168,11 @@ def cannot_run_reason(context: RuleContext, node: Node) -> str | None:
     # A node that is already starting or running the resource can evidently run it.
     if reported.could_run is not False or context.is_claiming(node):
         return None
+    if (
+        SUBJECT_PATTERN.match(failed := reported.failed_resource)
+        and failed != context.address.resource
+    ):
+        return f"cannot run {context.address.resource}, because {failed} failed on {node.name}"
     return f"cannot run {context.address.resource}{format_pacemaker_reason(reported)}"
 
 

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, NamedTuple
 
+from eip_contract.fencing import FENCED
 from eip_contract.report import ReasonCode
 from eip_contract.validation import SUBJECT_PATTERN
 
@@ -16,7 +17,7 @@ from eip_arbiter.decision import liveness, rules
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import Node
 from eip_arbiter.health.models import Ec2Findings
-from eip_arbiter.health.outages import find_address_outage
+from eip_arbiter.health.outages import Outage, find_address_outage
 from eip_arbiter.health.readiness import (
     OVERRIDDEN_BY_FORCE,
     Readiness,
@@ -28,8 +29,9 @@ from eip_arbiter.health.readiness import (
     unreachable_reason,
 )
 from eip_arbiter.health.serving import is_recovering
+from eip_arbiter.health.waits import STUCK_STAGES, Wait, find_wait
 from eip_arbiter.ports import TAG_CLUSTER, UNAUTHORIZED
-from eip_arbiter.text import defang_links
+from eip_arbiter.text import defang_links, join_names
 
 _CLEAR_BAN = (
     "resource {subject} is banned from {node}",
@@ -37,7 +39,7 @@ _CLEAR_BAN = (
 )
 _REPAIRS: Mapping[ReasonCode | None, tuple[str, str]] = {
     ReasonCode.RESOURCE_FAILED: (
-        "resource {subject} failed on {node}",
+        "a cleanup makes Pacemaker retry the failed resource {subject}",
         "crm_resource --cleanup --resource {subject}",
     ),
     ReasonCode.BANNED_BY_COMMAND: _CLEAR_BAN,
@@ -70,6 +72,7 @@ class Repair(NamedTuple):
 
     Attributes:
         advice: Sentences that state where to run the command, or which IAM permission it needs.
+            They must make sense without the command, which the history and summaries omit.
         command: The shell command.
         needs_region: True for an `aws` command, which does not have its `--region` option yet.
     """
@@ -79,18 +82,51 @@ class Repair(NamedTuple):
     needs_region: bool = False
 
 
-def explain_no_takeover(context: RuleContext, readiness: Readiness) -> list[str]:
-    """Return messages that explain why no standby node has taken over during an outage."""
+def find_outage_wait(context: RuleContext, findings: Ec2Findings) -> Wait | None:
+    """Return what Pacemaker is waiting for, unless the outage has its cause in EC2."""
+    return None if find_address_outage(context, findings) else find_wait(context)
+
+
+def explain_outage(
+    context: RuleContext, findings: Ec2Findings, outage: Outage, readiness: Readiness
+) -> list[str]:
+    """Return messages that state the cause of an outage, and why no standby node has taken over."""
+    holder, failures = context.holder, find_failed_resources(context)
     messages = []
-    holder, missing = context.holder, get_holder_resource(context).missing_service
-    if holder and missing and missing.is_fault and not _find_node_command(context, holder):
-        messages += [
+    for resource in dict.fromkeys(failures.values()):
+        names = sorted(context.node_name(id_) for id_ in failures if failures[id_] == resource)
+        messages.append(f"{resource} failed on {join_names(names)}")
+    if context.address.holder not in failures or find_address_outage(context, findings):
+        messages.insert(0, outage.reason)
+    missing = get_holder_resource(context).missing_service
+    if wait := find_outage_wait(context, findings):
+        messages.append(wait.message)
+    elif holder and missing and missing.is_fault and not _find_node_command(context, holder):
+        messages.append(
             f"To find the cause, run crm_resource --why and crm_simulate -Ls on {holder.name}"
-        ]
+        )
+    return [*messages, *_explain_no_takeover(context, readiness)]
+
+
+def find_failed_resources(context: RuleContext) -> dict[str, str]:
+    """Return the name of the resource that has failed on each reachable node, by instance ID."""
+    return {
+        node.instance_id: name
+        for node in filter(None, (context.holder, *list_standby_nodes(context)))
+        if SUBJECT_PATTERN.match(name := get_reported_resource(context, node).failed_resource)
+        if not unreachable_reason(context, node) and context.resource_state(node) != "starting"
+    }
+
+
+def _explain_no_takeover(context: RuleContext, readiness: Readiness) -> list[str]:
+    """Return the reasons why no standby node has taken over, other than a failed resource."""
+    messages, failures = [], find_failed_resources(context)
     for node in list_standby_nodes(context):
         reason = readiness.node_reasons.get(node.instance_id)
         if _is_requesting_ip(context, node) and context.is_paused:
             reason = "cannot get the floating IP because the cluster is paused"
+        elif node.instance_id in failures:
+            reason = context.unavailable_reason(node) or context.unsuitable_reason(node)
         elif context.is_claiming(node) and not reason:
             is_running = get_reported_resource(context, node).state == "started"
             reason = f"is {'running' if is_running else 'starting'} {context.address.resource}"
@@ -105,14 +141,16 @@ def suggest_remediation(context: RuleContext, findings: Ec2Findings) -> dict[str
     """Return the API request that operators should send during an outage.
 
     The request omits the cluster ID. The action is "resume" or "failover" if that would end the
-    outage, and "status" if recovery is already in progress. Otherwise it is "doctor", which runs
-    diagnostics.
+    outage, and "status" if Pacemaker is recovering the service or waiting to do so. Otherwise it is
+    "doctor", which runs diagnostics.
     """
     is_ip_misplaced = find_address_outage(context, findings) is not None
     standbys = list_standby_nodes(context)
     is_ip_requested = any(_is_requesting_ip(context, node) for node in standbys)
     if context.is_paused and (is_ip_misplaced or is_ip_requested):
         return {"action": "resume"}
+    if wait := find_outage_wait(context, findings):
+        return {"action": "doctor" if wait.stage in STUCK_STAGES else "status"}
     nodes = [*standbys, context.holder] if context.holder else standbys
     is_starting = is_recovering(context) or any(
         context.resource_state(node) == "starting" and not unreachable_reason(context, node)
@@ -128,7 +166,7 @@ def suggest_remediation(context: RuleContext, findings: Ec2Findings) -> dict[str
     # Sort the ready nodes first, because an operator might have excluded the others on purpose.
     nodes.sort(key=lambda node: bool(not_ready_reason(context, node)))
     target = next((node for node in nodes if _can_force_failover(context, node, findings)), None)
-    if target is None:
+    if target is None or _is_free_to_take_over(context, target):
         return {"action": "doctor"}
     return {**_build_failover(context, target), "force": True}
 
@@ -157,6 +195,15 @@ def _is_requesting_ip(context: RuleContext, node: Node) -> bool:
     return not unreachable_reason(context, node) and (
         context.is_claiming(node) or get_reported_resource(context, node).claim is not None
     )
+
+
+def _is_free_to_take_over(context: RuleContext, node: Node) -> bool:
+    """Return True if the holder has left the partition and nothing holds the node back."""
+    report, holder, reported = node.report, context.holder, get_reported_resource(context, node)
+    if report is None or holder is None or holder.name in report.members:
+        return False
+    is_held_back = reported.reason_code or _is_requesting_ip(context, node) or not report.quorate
+    return bool(reported.could_run) and not (is_held_back or not_ready_reason(context, node))
 
 
 def _can_force_failover(context: RuleContext, node: Node, findings: Ec2Findings) -> bool:
@@ -189,6 +236,8 @@ def find_outage_repair(
     """
     if remediation["action"] not in ("doctor", "failover"):
         return None
+    if wait := find_outage_wait(context, findings):
+        return _find_fencing_repair(wait)
     nodes = [context.holder] if context.holder else []
     # A repaired standby node would not get the IP during a pause, or while the IP is misplaced.
     if not (context.is_paused or find_address_outage(context, findings)):
@@ -197,18 +246,55 @@ def find_outage_repair(
         # The target can serve soon, so do not wait for a boot or change any other standby node.
         preferred = (context.holder, *context.state.find_nodes(remediation["target"]))
         nodes = [n for n in nodes if n in preferred and not unreachable_reason(context, n)]
+    elif any(
+        _is_free_to_take_over(context, n) and _can_force_failover(context, n, findings)
+        for n in nodes
+    ):
+        return None  # No fault of another node explains why Pacemaker has not used that node.
     # Online nodes come first, because an operator might be working on the others.
     nodes.sort(key=lambda node: bool(context.unavailable_reason(node)))
     return next(filter(None, (find_repair(context, node, findings) for node in nodes)), None)
 
 
+def _find_fencing_repair(wait: Wait) -> Repair | None:
+    """Return the command that shows why fencing is stuck, or None if it is not stuck.
+
+    The command changes nothing, because a wrong `stonith_admin --confirm` can corrupt data.
+    """
+    if wait.stage not in STUCK_STAGES:
+        return None
+    advice = (
+        "check the fence device and its permissions. A forced failover does not skip fencing. "
+        f"Investigate {_format_location(wait.witness)}"
+    )
+    return Repair(advice, "stonith_admin --history '*' --verbose")
+
+
+def build_split_brain_repair(holder: Node) -> Repair:
+    """Return the command that shows which of Corosync's links are down."""
+    advice = (
+        "if the nodes share or replicate data and none was fenced, power off the nodes that cannot "
+        f"reach {holder.name} before you repair the network. "
+        f"Check the network between the nodes {_format_location(holder)}"
+    )
+    return Repair(advice, "corosync-cfgtool -s")
+
+
+def _format_location(node: Node) -> str:
+    # The instance ID is included because a node chooses its own name.
+    return f"as root on {node.name} ({node.instance_id})"
+
+
 def find_repair(context: RuleContext, node: Node, findings: Ec2Findings) -> Repair | None:
     """Return the fix for the fault that keeps a node from serving, or None if it is unknown."""
+    # Starting the instance now could keep the fence agent from ever seeing it stopped.
+    if (wait := find_wait(context, node)) and wait.stage != FENCED:
+        return _find_fencing_repair(wait)
     if liveness.shutdown_state(node) in ("stopping", "stopped"):
         # If the whole cluster is off, one node alone would not get quorum.
         nodes = [node] if list_reachable_reports(context) else context.state.verified_nodes.values()
         ids = {n.instance_id for n in nodes if n is node or liveness.shutdown_state(n) == "stopped"}
-        advice = "the suggested command needs the ec2:StartInstances permission"
+        advice = "starting an instance needs the ec2:StartInstances permission"
         command = f"aws ec2 start-instances --instance-ids {' '.join(sorted(ids))}"
         return Repair(advice, command, needs_region=True)
     # A standby node gets no new dry run until its other faults are fixed. On the holder, the denied
@@ -221,15 +307,13 @@ def find_repair(context: RuleContext, node: Node, findings: Ec2Findings) -> Repa
     if is_denied and (node is context.holder or not not_ready_reason(context, node)):
         advice = (
             "the arbiter is denied ec2:AssociateAddress, probably because of a missing tag or a "
-            "service control policy. The suggested command needs the ec2:CreateTags permission"
+            "service control policy. Restoring the tag needs the ec2:CreateTags permission"
         )
         tag = f"Key={TAG_CLUSTER},Value={context.state.cluster_id}"
         options = f"--tags {tag} --resources {node.instance_id} {node.interface_id}"
         return Repair(advice, f"aws ec2 create-tags {options}", needs_region=True)
     advice, command = _find_node_command(context, node) or ("", "")
-    # The instance ID is included because a node chooses its own name.
-    location = f"Run the suggested command as root on {node.name} ({node.instance_id})"
-    return Repair(f"{advice}. {location}", command) if command else None
+    return Repair(f"{advice}. Fix this {_format_location(node)}", command) if command else None
 
 
 def _find_node_command(context: RuleContext, node: Node) -> tuple[str, str] | None:

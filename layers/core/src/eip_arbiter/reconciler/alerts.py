@@ -19,6 +19,7 @@ from eip_contract.report import OUTAGE_GRACE_MS
 
 from eip_arbiter.arbitration.notifications import (
     PROBLEM_OPENED,
+    PROBLEM_PROGRESS,
     PROBLEM_RESOLVED,
     Notification,
 )
@@ -27,6 +28,7 @@ from eip_arbiter.health.checker import ClusterHealth
 from eip_arbiter.health.models import PLANNED_KINDS, SEVERITIES, AlertState, CheckResult, Problem
 from eip_arbiter.health.problems import get_outage_key
 from eip_arbiter.health.readiness import unreachable_reason
+from eip_arbiter.health.waits import STUCK_STAGES
 from eip_arbiter.text import format_duration, format_time
 
 RECOVERY_ACTIONS = ("failover", "resume")
@@ -102,14 +104,10 @@ def _find_undetectable_problems(cluster: ClusterHealth) -> set[str]:
     return undetectable
 
 
-def _update_active_problem(
-    previous: AlertState | None, problem: Problem, now_ms: int, *, has_request: bool
-) -> AlertUpdate:
-    """Return the new alert state of a problem that exists now, and the notification, if any.
-
-    `previous` is the state from the last check, or None for a new problem. `has_request` is True if
-    an operator's failover request is pending in the cluster.
-    """
+def _count_occurrence(
+    previous: AlertState | None, problem: Problem, *, has_request: bool
+) -> AlertState:
+    """Return the alert state with the current problem and its number of occurrences."""
     is_new = previous is None or previous.cleared_at_ms > 0
     alert = replace(previous or AlertState(problem), problem=problem, cleared_at_ms=0)
     # Count a new occurrence for flap detection, with three exceptions. A problem with a `cause` is
@@ -121,6 +119,18 @@ def _update_active_problem(
     # count would survive for as long as the cause does, and later mark the problem as flapping.
     if problem.cause and not alert.notified_severity:
         alert = replace(alert, count=0)
+    return alert
+
+
+def _update_active_problem(
+    previous: AlertState | None, problem: Problem, now_ms: int, *, has_request: bool
+) -> AlertUpdate:
+    """Return the new alert state of a problem that exists now, and the notification, if any.
+
+    `previous` is the state from the last check, or None for a new problem. `has_request` is True if
+    an operator's failover request is pending in the cluster.
+    """
+    alert = _count_occurrence(previous, problem, has_request=has_request)
     # An operator has silenced the problem, so close its open alert.
     if problem.silenced_until_ms and alert.notified_severity:
         until = format_time(problem.silenced_until_ms)
@@ -132,6 +142,9 @@ def _update_active_problem(
     duration_ms = now_ms - problem.since_ms
     is_flapping = _is_flapping(alert)
     is_recoverable = problem.remediation["action"] in RECOVERY_ACTIONS
+    stages = alert.reported_stages if alert.notified_severity else ()
+    is_new_stage = problem.wait_stage not in ("", *stages)
+    stages += (problem.wait_stage,) if is_new_stage else ()
     if previous and alert.notified_severity:
         # The alert is already open, so it is sent again only if the situation has changed.
         # `SEVERITIES` lists the most severe level first.
@@ -141,6 +154,10 @@ def _update_active_problem(
         is_due = is_worse or has_returned or (is_recoverable and not was_recoverable)
         # An outage can be alerted before an agent has found its cause.
         is_due |= alert.awaits_repair and problem.is_repair
+        is_due |= is_new_stage and problem.wait_stage in STUCK_STAGES
+        if is_new_stage and not is_due:
+            alert = replace(alert, reported_stages=stages)
+            return alert, _build_notification(PROBLEM_PROGRESS, alert, now_ms, message="Update:")
     else:
         is_due = duration_ms >= problem.grace_ms or (is_flapping and not has_request)
     if not is_due:
@@ -159,7 +176,9 @@ def _update_active_problem(
         fields |= {"message": f"Update: {problem.message}", "is_update": True}
     alert = replace(alert, notified_severity=problem.severity, notified_at_ms=now_ms)
     awaits_repair = problem.kind == "down" and not (problem.is_repair or is_recoverable)
-    alert = replace(alert, notified_zone=problem.zone, awaits_repair=awaits_repair)
+    alert = replace(
+        alert, notified_zone=problem.zone, awaits_repair=awaits_repair, reported_stages=stages
+    )
     return alert, _build_notification(PROBLEM_OPENED, alert, now_ms, **fields)
 
 
@@ -201,7 +220,7 @@ def _explain_closure(problem: Problem, cluster: ClusterHealth) -> str | None:
 def _build_notification(
     kind: str, alert: AlertState, now_ms: int, **fields: object
 ) -> Notification:
-    """Build a `PROBLEM_OPENED` or `PROBLEM_RESOLVED` notification about the alert's problem.
+    """Build a notification of the type `kind` about the alert's problem.
 
     `fields` override values in the problem's JSON form, such as `message` or `details`.
     """

@@ -1,0 +1,79 @@
+"""Determine what Pacemaker is waiting for after it has lost a node.
+
+Pacemaker recovers nothing until Corosync has removed the node from the membership and, if fencing
+is enabled, until the node is fenced. No failover request can shorten either wait.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from eip_contract.fencing import FAILED, FENCED, PENDING, REQUIRED
+
+from eip_arbiter.decision.context import RuleContext
+from eip_arbiter.decision.models import LastReport, Node
+from eip_arbiter.health.readiness import unreachable_reason
+
+COROSYNC, OVERDUE = "corosync", "overdue"
+STUCK_STAGES = (FAILED, OVERDUE)
+"""The stages that probably do not end without an operator."""
+FENCING_OVERDUE_MS = 180_000
+"""How long after the loss of a node its fencing is overdue.
+
+If EC2 denies its call, `fence_aws` waits until Pacemaker's timeout, which is often ten minutes.
+"""
+MAX_COROSYNC_WAIT_MS = 300_000
+"""After this time, Corosync's timeout no longer explains why an unreachable node is a member."""
+_MESSAGES = {
+    FAILED: "Pacemaker failed to fence {}, and recovers nothing until fencing succeeds",
+    OVERDUE: "Pacemaker has not finished fencing {} after several minutes",
+    PENDING: "Pacemaker is fencing {}, and continues when that is done",
+    REQUIRED: "Pacemaker is waiting for the fencing of {}",
+    COROSYNC: "Pacemaker is waiting for Corosync's timeout to declare {} lost",
+    FENCED: "Pacemaker has fenced {}",
+}
+"""The message for each stage, most important first."""
+
+
+class Wait(NamedTuple):
+    """A step that Pacemaker must complete before it recovers resources.
+
+    Attributes:
+        stage: `COROSYNC`, `OVERDUE` or one of `FENCING_STATES`.
+        node_name: The name of the lost or unclean node.
+        witness: The node that has reported the wait.
+    """
+
+    stage: str
+    node_name: str
+    witness: Node
+
+    @property
+    def message(self) -> str:
+        """Return a sentence for operators, without a period."""
+        return _MESSAGES[self.stage].format(self.node_name)
+
+
+def find_wait(context: RuleContext, node: Node | None = None) -> Wait | None:
+    """Return the most important wait that concerns `node` (by default, any node), or None."""
+    waits = (
+        Wait(stage, name, witness)
+        for _, witness in sorted(context.state.verified_nodes.items())
+        if witness.report and not unreachable_reason(context, witness)
+        for name, stage in _list_stages(witness.report)
+        if node is None or name == node.name
+    )
+    return min(waits, key=lambda wait: list(_MESSAGES).index(wait.stage), default=None)
+
+
+def _list_stages(report: LastReport) -> Iterator[tuple[str, str]]:
+    """Yield a (node name, stage) pair for each wait that a report shows."""
+    for name, state in report.fencing.items():
+        # A partition without quorum does not begin to fence, so it is waiting for quorum instead.
+        if state in _MESSAGES and (state != REQUIRED or report.quorate):
+            is_late = report.suspects.get(name, 0) >= FENCING_OVERDUE_MS
+            yield name, OVERDUE if is_late and state in (PENDING, REQUIRED) else state
+    for name, lost_for_ms in report.suspects.items():
+        if name in report.members and lost_for_ms < MAX_COROSYNC_WAIT_MS:
+            yield name, COROSYNC
