@@ -16,6 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 from tools.lab.deployment import CLUSTER_ID
+from tools.lab.production import alert_advice
 from tools.lab.production.context import ProductionContext
 from tools.lab.production.moves import (
     activate,
@@ -328,6 +329,24 @@ SUITE = Suite(
             variants=_VARIANTS_WITH_DATABASE,
         ),
         Scenario("power-loss", "Power loss on the active node", _power_off_active_node),
+        Scenario(
+            "fencing-working",
+            "Following the alerts while fencing is working",
+            alert_advice.follow_alerts_with_working_fencing,
+            variants=["postgres"],
+        ),
+        Scenario(
+            "fencing-slow",
+            "Following the alerts while fencing is slow",
+            alert_advice.follow_alerts_with_slow_fencing,
+            variants=["postgres"],
+        ),
+        Scenario(
+            "fencing-denied",
+            "Following the alerts while fencing is denied",
+            alert_advice.follow_alerts_with_denied_fencing,
+            variants=["postgres"],
+        ),
         Scenario("service-crash", "Crash of the service", _crash_service),
         Scenario(
             "agent-restart",
