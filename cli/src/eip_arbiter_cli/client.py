@@ -43,6 +43,11 @@ CONFIG_FILE = Path("~/.config/eip-arbiter/config")
 """The default configuration file. The environment variable EIP_ARBITER_CONFIG overrides it."""
 CONFIG_KEYS = ("stack", "region", "profile", "cluster")
 """The settings that are allowed in the configuration file."""
+_BREAK_GLASS_ADVICE = (
+    "If this error persists and the service is down, confirm that the active node is powered off. "
+    "Then run on a standby node: sudo eip-agent break-glass"
+)
+"""The last line of an error that an outage of Lambda or DynamoDB can cause."""
 _MAX_ATTEMPTS = 3
 """How many times to send a failover request while its outcome is unknown."""
 _RETRY_DELAY_SECONDS = 1.0
@@ -71,7 +76,7 @@ EXIT_CODE_DESCRIPTIONS = {
     ExitCode.USAGE: "Invalid command line or configuration; nothing was changed",
     ExitCode.REFUSED: "The request was refused; nothing was changed",
     ExitCode.UNKNOWN: "The outcome is unknown; check `status` and `history`",
-    ExitCode.UNREACHABLE: "No response; check your credentials, permissions and network",
+    ExitCode.UNREACHABLE: "The arbiter is unavailable, or you have no access to it",
     ExitCode.TIMEOUT: "Timed out; the failover request or move is still in progress",
     ExitCode.DECLINED: "You declined the prompt; nothing was changed",
     ExitCode.INTERRUPTED: "Interrupted by Ctrl-C; a submitted failover request stays pending",
@@ -105,6 +110,10 @@ class ForceRequiredError(CommandError):
 
 class InconclusiveDryRunError(ForceRequiredError):
     """EC2 throttled the dry run of a move or did not respond, so a later attempt might succeed."""
+
+
+class AwsFailureError(CommandError):
+    """A call failed for a reason other than the user's settings, credentials or permissions."""
 
 
 class UnknownClusterError(CommandError):
@@ -263,12 +272,10 @@ class ControlPlane:
             CommandError: The request was refused, got no response, or has an unknown outcome.
         """
         fields = {name: value for name, value in fields.items() if value is not None}
-        max_attempts = _MAX_ATTEMPTS if "request_id" in fields else 1
-        for attempts_left in reversed(range(max_attempts)):
-            response = self._invoke(action, {"action": action, **fields})
-            if response.get("outcome") != "unknown" or not attempts_left:
-                break
-            time.sleep(_RETRY_DELAY_SECONDS)
+        try:
+            response = self._invoke_with_retries(action, fields)
+        except AwsFailureError as error:
+            raise AwsFailureError(f"{error}\n{_BREAK_GLASS_ADVICE}", error.exit_code) from error
         message = str(response.get("message", response))
         if response.get("outcome") == "refused":
             code = response.get("reason_code")
@@ -285,8 +292,23 @@ class ControlPlane:
                 message = self._suggest_clusters(fields["cluster"]) or message
                 raise UnknownClusterError(message, ExitCode.REFUSED)
             raise CommandError(message, ExitCode.REFUSED)
-        if response.get("outcome") == "unknown":
-            raise CommandError(message, ExitCode.UNKNOWN)
+        return response
+
+    def _invoke_with_retries(self, action: str, fields: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the response to a request. Raise `AwsFailureError` if Lambda or DynamoDB fails."""
+        max_attempts = _MAX_ATTEMPTS if "request_id" in fields else 1
+        for attempts_left in reversed(range(max_attempts)):
+            response = self._invoke(action, {"action": action, **fields})
+            if response.get("outcome") != "unknown":
+                break
+            if not attempts_left:
+                raise AwsFailureError(response["message"], ExitCode.UNKNOWN)
+            time.sleep(_RETRY_DELAY_SECONDS)
+        if response.get("reason_code") == "unavailable":
+            # This response does not show whether an earlier attempt was applied.
+            was_retried = attempts_left < max_attempts - 1
+            exit_code = ExitCode.UNKNOWN if was_retried else ExitCode.UNREACHABLE
+            raise AwsFailureError(response["reason"], exit_code)
         return response
 
     def find_status(self, cluster: str) -> dict[str, Any]:
@@ -321,14 +343,16 @@ class ControlPlane:
         logger.debug("API request function=%s payload=%s", function, json.dumps(payload))
         with translate_aws_errors(no_response_code=exit_code):
             response = client.invoke(FunctionName=function, Payload=json.dumps(payload).encode())
-        body = json.loads(response["Payload"].read() or b"null")
+            body = json.loads(response["Payload"].read() or b"null")
         logger.debug("API response body=%s", json.dumps(body))
         if response.get("FunctionError") or not isinstance(body, dict):
             details = body.get("errorMessage", body) if isinstance(body, dict) else body
             command = f"aws logs tail /aws/lambda/{self.stack_name}-api --since 15m"
             command += f" --region {self.region_name}"
             command += f" --profile {shlex.quote(self.profile)}" if self.profile else ""
-            raise CommandError(f"Function {function} failed: {details}. Run: {command}", exit_code)
+            raise AwsFailureError(
+                f"Function {function} failed: {details}. Run: {command}", exit_code
+            )
         return body
 
 
@@ -376,9 +400,9 @@ def translate_aws_errors(no_response_code: ExitCode = ExitCode.UNREACHABLE) -> I
         exceptions.ProxyConnectionError,
     ) as error:
         # No connection was established, so the request was not sent.
-        raise CommandError(f"Cannot connect to AWS: {error}", ExitCode.UNREACHABLE) from error
+        raise AwsFailureError(f"Cannot connect to AWS: {error}", ExitCode.UNREACHABLE) from error
     except exceptions.BotoCoreError as error:
-        raise CommandError(f"AWS did not respond: {error}", no_response_code) from error
+        raise AwsFailureError(f"AWS did not respond: {error}", no_response_code) from error
 
 
 def _convert_client_error(error: exceptions.ClientError) -> CommandError:
@@ -392,7 +416,7 @@ def _convert_client_error(error: exceptions.ClientError) -> CommandError:
     elif code.startswith(("Expired", "InvalidClientTokenId", "UnrecognizedClientException")):
         message = f"AWS rejected your credentials ({code}). Log in again, or change --profile."
     else:
-        message = f"AWS returned an error ({code}): {details}"
+        return AwsFailureError(f"AWS returned an error ({code}): {details}", ExitCode.UNREACHABLE)
     return CommandError(message, ExitCode.UNREACHABLE)
 
 

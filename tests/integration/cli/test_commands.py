@@ -301,17 +301,22 @@ class TestActions:
 
 
 class TestErrors:
-    def test_unreachable_api_exits_with_5(self, run: Run, aws: AwsEmulator) -> None:
-        aws.faults.set("error", service="lambda")
-        result = run("status", "web")
-        assert (result.status, len(result.err.splitlines())) == (5, 1)
+    @pytest.mark.parametrize("service", ["lambda", "dynamodb"])
+    @pytest.mark.parametrize("command", ["list", "pause web", "failover web --to n2 --force --yes"])
+    def test_aws_outage_exits_with_5_and_names_break_glass(
+        self, run: Run, aws: AwsEmulator, service: str, command: str
+    ) -> None:
+        aws.faults.set("error", service=service)
+        result = run(*command.split())
+        assert (result.status, len(result.err.splitlines())) == (5, 2)
+        assert result.err.endswith("sudo eip-agent break-glass\n")
 
     def test_action_with_an_unknown_outcome_exits_with_4(
         self, run: Run, aws: AwsEmulator, web: Cluster
     ) -> None:
         aws.faults.set("error", service="dynamodb", operation="UpdateItem")
         result = run("pause", web.id)
-        assert result.status == 4, result
+        assert (result.status, "break-glass" in result.err) == (4, True), result
 
     def test_missing_credentials_error_explains_how_to_provide_them(
         self, run: Run, shell: pytest.MonkeyPatch
@@ -320,6 +325,7 @@ class TestErrors:
         shell.setenv("AWS_EC2_METADATA_DISABLED", "true")
         result = run("list")
         assert (result.status, "AWS_PROFILE" in result.err) == (5, True)
+        assert "break-glass" not in result.err
 
     def test_stack_is_found_by_option_or_by_discovery(
         self, run: Run, shell: pytest.MonkeyPatch

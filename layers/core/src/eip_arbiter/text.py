@@ -11,6 +11,12 @@ from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
 from typing import Any
 
+BREAK_GLASS_ADVICE = (
+    "If this error persists and the service is down, confirm that the active node is powered off. "
+    "Then run on a standby node: sudo eip-agent break-glass"
+)
+"""What an operator can do while the arbiter cannot use DynamoDB."""
+
 _DURATION_UNITS = (("s", 1, 120), ("min", 60, 120), ("h", 3600, 48))
 """Each unit's symbol, its length in seconds, and the count at which the next unit takes over."""
 

@@ -24,6 +24,7 @@ from eip_arbiter.api.requests import (
     Dependencies,
     Payload,
     RefusedError,
+    UnavailableError,
 )
 from eip_arbiter.ports import LambdaContext, StoreError
 
@@ -111,7 +112,7 @@ def dispatch(deps: Dependencies, event: Any, context: LambdaContext) -> dict[str
         return action.run(deps, Payload(name, event, context.aws_request_id))
     except StoreError as error:
         if action.is_read_only:
-            raise RefusedError(f"cannot read the table: {error}") from error
+            raise UnavailableError(f"cannot read the table: {error}") from error
         message = f"{name} may or may not have succeeded ({error}); check `status` and `history`"
         arbiter.telemetry.error("Request outcome is unknown", action=name, error=str(error))
         return {"outcome": "unknown", "message": message}

@@ -28,7 +28,14 @@ from typing import Any
 
 from eip_contract.report import ReportRejected, ResourceState
 
-from eip_arbiter.api.requests import Dependencies, Payload, RefusedError, find_node, load_cluster
+from eip_arbiter.api.requests import (
+    Dependencies,
+    Payload,
+    RefusedError,
+    UnavailableError,
+    find_node,
+    load_cluster,
+)
 from eip_arbiter.arbitration import history
 from eip_arbiter.arbitration.discovery import plan_sync
 from eip_arbiter.decision import decide
@@ -165,7 +172,7 @@ def get_history(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         # The extra entry, if it exists, is the first entry of the next page.
         stored = deps.fleet.read_history(state.cluster_id, limit + 1, start)
     except StoreError as error:
-        raise RefusedError(f"cannot read the history: {error}") from error
+        raise UnavailableError(f"cannot read the history: {error}") from error
     # An entry is removed from the outbox only after it was copied, so it can be in both places.
     merged = {entry.position: entry for entry in (*state.outbox, *stored)}
     positions = sorted((key for key in merged if not start or key <= start), reverse=True)

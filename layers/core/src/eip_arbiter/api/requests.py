@@ -27,7 +27,7 @@ from eip_arbiter.decision.models import Address, ClusterState, Node
 from eip_arbiter.health.checker import FleetReader, HealthChecker
 from eip_arbiter.health.models import Ec2Reader
 from eip_arbiter.ports import Committed, Conflict, Store, StoreError
-from eip_arbiter.text import quote_untrusted, sanitize
+from eip_arbiter.text import BREAK_GLASS_ADVICE, quote_untrusted, sanitize
 
 NAME_FORMAT = "at most 64 letters, digits, dots, dashes and underscores"
 """The description of `NAME_PATTERN` in error messages."""
@@ -66,6 +66,7 @@ class RefusalCode(Enum):
         DRY_RUN_INCONCLUSIVE: EC2 neither allowed nor denied a dry run. `force` overrides this too.
         ACTIVE_NODE_UNHEALTHY: A switchover found no healthy active node that the target can reach.
             `force` does not override this, but a failover does not need the active node.
+        UNAVAILABLE: DynamoDB could not be read, so the request was not evaluated.
         OTHER: Any other reason.
     """
 
@@ -73,6 +74,7 @@ class RefusalCode(Enum):
     FORCE_REQUIRED = "force_required"
     DRY_RUN_INCONCLUSIVE = "dry_run_inconclusive"
     ACTIVE_NODE_UNHEALTHY = "active_node_unhealthy"
+    UNAVAILABLE = "unavailable"
     OTHER = "other"
 
 
@@ -106,6 +108,14 @@ class RefusedError(Exception):
 
 class ConflictError(RefusedError):
     """A write was rejected because the state changed after it was read. A retry is safe."""
+
+
+class UnavailableError(RefusedError):
+    """DynamoDB could not be read, and nothing was changed. A retry is safe."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(f"{reason}. {BREAK_GLASS_ADVICE}", RefusalCode.UNAVAILABLE)
+        self.reason = reason
 
 
 class FleetStore(FleetReader, Protocol):
@@ -305,7 +315,9 @@ def load_cluster(store: Store, payload: Payload) -> ClusterState:
     try:
         state = store.read(cluster_id)
     except StoreError as error:
-        raise RefusedError(f"cannot read the cluster state: {error}; nothing was done") from error
+        raise UnavailableError(
+            f"cannot read the cluster state: {error}; nothing was done"
+        ) from error
     # A cluster is unknown if it has no state, or if the `leave` action has emptied its state.
     # `leave` keeps the history, so the `history` action still accepts an empty state.
     if state is None or (state.is_empty and payload.action != "history"):

@@ -48,6 +48,7 @@ from eip_arbiter.health.models import (
 from eip_arbiter.health.problems import AddressHealth
 from eip_arbiter.ports import StoreError, Telemetry
 from eip_arbiter.text import (
+    BREAK_GLASS_ADVICE,
     format_age,
     format_deadline,
     format_duration,
@@ -168,6 +169,7 @@ class Dashboard:
                 element("h2", "The state of the clusters cannot be read"),
                 element("p", str(error), class_="bad"),
                 element("p", "Floating IPs stay where they are, and services keep running."),
+                element("p", BREAK_GLASS_ADVICE),
                 buttons.render_link("Refresh"),
             ]
         return render_frame(*content, dark=widget_context.get("theme") == "dark")
