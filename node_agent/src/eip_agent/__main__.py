@@ -262,19 +262,20 @@ def _add_break_glass_command(commands: Subparsers) -> None:
     modes.add_argument("--json", action="store_true", help="print the commands as JSON")
     modes.add_argument(
         "--moved",
-        action="store_true",
-        help="confirm to the running agent that all routes of an overlay IP now point to this "
-        "node, so that the pending resource start can finish",
+        nargs="*",
+        metavar="RESOURCE",
+        help="confirm to the running agent that you have moved the IPs of these resources (by "
+        "default, all) to this node, and wait until the resources have started",
     )
     parser.set_defaults(handler=_run_break_glass)
 
 
 def _run_break_glass(arguments: argparse.Namespace) -> int:
-    from eip_agent.tools.break_glass import confirm_routes_moved, run_break_glass
+    from eip_agent.tools.break_glass import confirm_moved, run_break_glass
 
     settings = load_settings(arguments.config, os.environ)
-    if arguments.moved:
-        return confirm_routes_moved(settings)
+    if arguments.moved is not None:
+        return confirm_moved(settings, arguments.moved or settings.resources)
     return run_break_glass(settings, as_json=arguments.json)
 
 

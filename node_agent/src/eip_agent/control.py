@@ -245,7 +245,7 @@ class RequestHandler:
 
         - `alert`: Pacemaker has reported an event, so poll the cluster immediately.
         - `status`: Describe the agent's state.
-        - `moved`: An operator has pointed the VPC routes of floating IPs to this node without the
+        - `moved`: An operator has moved the floating IP of `resource` to this node without the
           arbiter. The break-glass tool sends this request so that pending starts can succeed.
         - `start`, `stop`, `monitor`: Run that action of the resource agent on `resource`.
         - `recall`: Like `monitor`, but the resource agent has no record that the resource runs.
@@ -259,7 +259,9 @@ class RequestHandler:
         if operation == "status":
             return self._build_status()
         if operation == "moved":
-            return {"outcome": "ok", "resources": self._resources.confirm_routes_moved()}
+            # Version 0.3.0 of the tool names no resource, and confirms all of them.
+            names = [name for name in self._settings.resources if resource in (name, None)]
+            return {"outcome": "ok", "resources": self._resources.confirm_moved(names)}
         if operation not in ("start", "stop", "monitor", "recall"):
             return build_error_response(RequestError.UNKNOWN_OPERATION, "unknown operation")
         if not isinstance(resource, str) or resource not in self._settings.resources:

@@ -22,6 +22,7 @@ from __future__ import annotations
 
 import dataclasses
 import logging
+from collections.abc import Collection
 from typing import Callable
 
 from eip_agent.arbiter_client import ArbiterClient
@@ -175,27 +176,19 @@ class ResourceStateMachine:
             if not is_connected():
                 return Decision("refused", f"the resource agent disconnected; {decision.reason}")
 
-    def confirm_routes_moved(self) -> list[str]:
-        """Record an operator's confirmation that the routes of overlay IPs point to this node.
+    def confirm_moved(self, resources: Collection[str]) -> list[str]:
+        """Record an operator's confirmation that the IPs of `resources` were moved to this node.
 
-        An overlay IP is a floating IP that is moved by changing VPC routes. While the arbiter is
-        unreachable, a pending start waits for its IP to appear in IMDS, but IMDS never lists an
-        overlay IP. This method therefore records the IP as having appeared there. Return the names
-        of the resources whose pending starts are affected.
+        While the arbiter is unreachable, a pending start waits for its IP to appear in IMDS. IMDS
+        never lists an overlay IP, and an Elastic IP that it has listed since before the start may
+        be outdated information. This method records such an IP as having just appeared. It ignores
+        an Elastic IP that IMDS does not list.
+
+        Return the names of the resources whose pending starts are newly confirmed.
         """
         with self._store.changed:
             snapshot = self._store.snapshot()
-            # `elastic_ip` is empty for an overlay IP.
-            imds_ips = {
-                name: address.elastic_ip
-                for name in snapshot.last_actions
-                if (address := snapshot.get_address(name))
-            }
-            confirmed = [
-                name
-                for name, ip in imds_ips.items()
-                if not ip and snapshot.last_actions[name].state == "starting"
-            ]
+            confirmed = [name for name in resources if _awaits_confirmation(snapshot, name)]
             arrival = ImdsObservation(
                 is_present=True,
                 first_read_at=snapshot.now,
@@ -206,7 +199,8 @@ class ResourceStateMachine:
                 "imds",
                 observations={**snapshot.imds.observations, **dict.fromkeys(confirmed, arrival)},
             )
-        logger.info("Operator confirmed that the routes were moved", resources=",".join(confirmed))
+        if confirmed:
+            logger.info("Operator confirmed a manual move", resources=",".join(confirmed))
         return confirmed
 
     def stop(self, resource: str) -> None:
@@ -331,6 +325,16 @@ def apply_released_flag(store: StateStore, resource: str, now: float) -> None:
     if store.runtime_files.clear_flag("released", resource):
         logger.info("Resource was stopped while the agent was unavailable", resource=resource)
         store.set_last_action(resource, LastAction("stopped", now))
+
+
+def _awaits_confirmation(snapshot: NodeState, resource: str) -> bool:
+    """Return True if a start is pending, and only an operator can know that its IP has arrived."""
+    action, address = snapshot.last_actions.get(resource), snapshot.get_address(resource)
+    if action is None or action.state != "starting" or address is None:
+        return False
+    observation = snapshot.imds.observations.get(resource, ImdsObservation())
+    # `elastic_ip` is empty for an overlay IP.
+    return not observation.has_changed and (observation.is_present or not address.elastic_ip)
 
 
 def _has_regained_ip(snapshot: NodeState, resource: str, action: LastAction) -> bool:

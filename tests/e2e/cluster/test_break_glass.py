@@ -69,17 +69,21 @@ def test_runbook_procedure_restores_service_while_dynamodb_is_down(env: Environm
     aws.faults.set("error", service="dynamodb")
     cluster.power_off(active)
     cluster.wait_until(
-        lambda: is_stopped_after_failed_start(cluster, "eip", standby), "the start fails", 60
+        lambda: "eip: starting" in cluster.shell(standby, "eip-agent status"), "the start waits", 60
     )
-    started_at = time.monotonic()
     (block,) = (each for each in read_blocks("runbook.md") if each.mark == ON_A_NODE)
     (command,) = split_commands(block.text)
     instructions = cluster.run(standby, shlex.split(command)).stdout
     steps = [(step["where"], step["command"]) for step in _STEP.finditer(instructions)]
     assert len(steps) == 2, instructions
+    # The operator is slow, so the start that was pending has timed out before the first step.
+    cluster.wait_until(
+        lambda: is_stopped_after_failed_start(cluster, "eip", standby), "the start fails", 60
+    )
+    started_at = time.monotonic()
     for where, step_command in steps:
         if where.startswith("On this node, as root"):
-            cluster.run(standby, shlex.split(step_command))
+            cluster.run(standby, ["sh", "-c", step_command], seconds=MAX_RECOVERY_SECONDS)
         else:
             run_aws_cli(aws, step_command)
     cluster.wait_until(

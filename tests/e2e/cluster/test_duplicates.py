@@ -72,12 +72,9 @@ def stop_duplicates_on_n1(env: Environment, command: str, start_id: tuple[int, i
 def break_glass(env: Environment, node: str) -> None:
     cluster = env.cluster
     (plan,) = json.loads(cluster.shell(node, "eip-agent break-glass --json"))["addresses"]
-    cluster.shell(node, plan["pacemaker_command"])
-    cluster.wait_until(
-        lambda: "vip: starting" in cluster.shell(node, "eip-agent status"), "the start waits", 90
-    )
     run_aws_cli(env.aws, plan["ec2_command"])
-    cluster.shell(node, plan["confirm_command"])
+    command = f"{plan['pacemaker_command']}; {plan['confirm_command']}"
+    cluster.run(node, ["sh", "-c", command], seconds=120)
 
 
 def test_duplicate_with_a_dead_agent_is_reported_and_stopped() -> None:

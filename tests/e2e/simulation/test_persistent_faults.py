@@ -273,7 +273,7 @@ def test_untagged_holder_keeps_its_ip_in_a_split_brain(seed: int, tag: str) -> N
 def test_start_waits_for_a_manual_move_if_no_other_node_can_serve(
     seed: int, third_node: str
 ) -> None:
-    """The operator has one minute to move the IP with `break-glass`."""
+    """A start that is still pending succeeds if the operator moves the IP."""
     sim = ScriptedRun(seed, 3)
     (second, third), pacemaker = sim.others, sim.cluster.pacemaker
     second.aws_disconnections += 1

@@ -6,11 +6,14 @@ import dataclasses
 import json
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
 from eip_agent.arbiter_client import CachedStatus
-from eip_agent.tools.break_glass import plan_failover
+from eip_agent.config import load_settings
+from eip_agent.tools import break_glass
+from eip_agent.tools.break_glass import _format_plans, _group_by_service, plan_failover
 from eip_contract.state import NO_PRIVATE_IP
 
 from tests.support.agent.builders import ME, PEER, status, with_view
@@ -51,8 +54,8 @@ RUNNING_ON_PEER = {
         ({2: False}, {}, "Corosync cannot reach n2", CLEAN_UP),
         ({2: True}, {}, "is not running the resource", CLEAN_UP),
         ({}, {}, "does not report whether n2 is reachable", CLEAN_UP),
-        ({2: True}, RUNNING_ON_PEER, "n2 is running eip now", MOVE),
-        ({2: False}, {"resources__roles": {"eip": "starting"}}, "cannot reach", ""),
+        ({2: True}, RUNNING_ON_PEER, "n2 is running eip now", f"{CLEAN_UP} && {MOVE}"),
+        ({2: False}, {"resources__roles": {"eip": "starting"}}, "is powered off", CLEAN_UP),
         ({2: False}, {"membership__quorate": False}, "This node has no quorum", CLEAN_UP),
         ({2: False}, {"state": "standby"}, "Pacemaker state is standby", CLEAN_UP),
     ],
@@ -149,8 +152,8 @@ def test_break_glass_prints_commands_without_the_agent_or_the_arbiter(node: Fake
     result = run_break_glass(node)
     assert result.returncode == 0, result.stderr
     for line in (
-        f"1. On this node, as root:\n     {CLEAN_UP}\n",
-        f"the permission ec2:AssociateAddress:\n     {ASSOCIATE}\n",
+        f"after step 1 has succeeded:\n     {CLEAN_UP}; eip-agent break-glass --moved eip\n",
+        f"1. On any machine with the permission ec2:AssociateAddress:\n     {ASSOCIATE}\n",
     ):
         assert line in result.stdout
     assert "Corosync cannot reach n2" in result.stdout
@@ -209,17 +212,44 @@ def test_start_succeeds_when_lambda_is_down_but_dynamodb_is_up(
     assert start.returncode == 0, stderr
 
 
-def test_overlay_ip_start_succeeds_after_the_operator_confirms_the_routes(node: FakeNode) -> None:
-    """A node cannot detect a route change, so the operator has to confirm it."""
-    node.region.private_ip_index = NO_PRIVATE_IP
+@pytest.mark.parametrize("is_overlay", [False, True])
+def test_confirmation_waits_for_a_start_that_begins_after_the_move(
+    node: FakeNode, *, is_overlay: bool
+) -> None:
+    """The start's timeout is shorter than the time after which instance metadata is trusted."""
+    if is_overlay:
+        node.region.private_ip_index = NO_PRIVATE_IP
     fail_arbiter_and_active_node(node)
-    result = run_break_glass(node)
-    assert "3. After that succeeds, confirm the new routes on this node, as root" in result.stdout
-    assert "     eip-agent break-glass --moved\n" in result.stdout
-    too_early = run_break_glass(node, "--moved")
-    assert (too_early.returncode, "no start is waiting" in too_early.stderr) == (69, True)
-    start = begin_start(node)
-    confirmation = run_break_glass(node, "--moved")
-    assert confirmation.returncode == 0, confirmation.stderr
-    _, stderr = start.communicate(timeout=20)
-    assert start.returncode == 0, stderr
+    node.region.public_ips = [] if is_overlay else [PUBLIC_IP]
+    with ThreadPoolExecutor() as pool:
+        confirmation = pool.submit(run_break_glass, node, "--moved", "eip")
+        start = start_in_background(node, 20_000)
+        _, stderr = start.communicate(timeout=25)
+    assert (start.returncode, confirmation.result().returncode) == (0, 0), stderr
+
+
+@pytest.mark.parametrize("is_overlay", [False, True], ids=["absent Elastic IP", "ended command"])
+def test_confirmation_does_not_apply_to_an_absent_elastic_ip_or_a_later_start(
+    node: FakeNode, monkeypatch: pytest.MonkeyPatch, *, is_overlay: bool
+) -> None:
+    if is_overlay:
+        node.region.private_ip_index = NO_PRIVATE_IP
+    fail_arbiter_and_active_node(node)
+    monkeypatch.setattr(break_glass, "_START_WAIT_SECONDS", 0)
+    start = None if is_overlay else begin_start(node)
+    assert break_glass.confirm_moved(load_settings(str(node.config), {}), ["eip"]) == 69
+    assert "Operator confirmed" not in node.log()
+    if start:
+        start.terminate()
+    start = start or start_in_background(node, 4_000)
+    start.communicate(timeout=20)
+    assert start.returncode != 0
+
+
+def test_ips_that_move_together_share_their_steps() -> None:
+    follows = {"a": (), "b": (), "c": ("db",), "d": ("db",), "e": ()}
+    plans = [break_glass.FailoverPlan(name, "", "", ec2_command=f"move {name}") for name in follows]
+    view = with_view(resources__top_level={"a": "web", "e": "web"})
+    text = _format_plans(_group_by_service(plans, view, follows), "", "", 0)
+    for line in ("move a && move e", "--moved a e", "--moved b", "--moved c d"):
+        assert f" {line}\n" in text

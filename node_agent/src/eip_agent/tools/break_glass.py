@@ -46,6 +46,12 @@ from eip_agent.tools.status import (
     sanitize,
 )
 
+# Pacemaker may first have to wait until a start on another node has timed out.
+_START_WAIT_SECONDS = 180
+# This must exceed `ARRIVAL_GRACE_SECONDS`, which an agent of version 0.3.0 restarts each time.
+_CONFIRM_INTERVAL_SECONDS = 1.5
+_CONFIRM_COMMAND = ("eip-agent", "break-glass", "--moved")
+
 _HEX_ID = "[0-9a-f]{1,32}"
 IP_OR_PREFIX_LIST_REGEX = f"[0-9a-fA-F.:]{{2,39}}|pl-{_HEX_ID}"
 # Only a single host or a prefix list is valid, so a forged cache cannot name a default route.
@@ -67,21 +73,24 @@ class FailoverPlan:
         message: Where the IP is or was last seen. If the plan has no commands, the message also
             explains why.
         details: Facts that the operator should consider before running the commands.
+        ec2_command: Moves the IP in EC2. It runs first, because a resource's start has a timeout.
         pacemaker_command: Makes Pacemaker start the resource on this node.
-        ec2_command: Moves the IP in EC2 while the resource's start action waits for the IP.
-        confirm_command: Notifies the eip-agent daemon that an overlay IP's routes have changed.
+        confirm_command: Notifies the eip-agent daemon that the IP has moved, and waits for the
+            start. It runs directly after `pacemaker_command`, even if that command fails.
         clear_command: Allows the resource on the other node again, after `pacemaker_command` has
             banned it there.
+        is_overlay: True if `ec2_command` changes routes instead of associating an Elastic IP.
     """
 
     resource: str
     address: str
     message: str
     details: str = ""
-    pacemaker_command: str = ""
     ec2_command: str = ""
+    pacemaker_command: str = ""
     confirm_command: str = ""
     clear_command: str = ""
+    is_overlay: bool = False
 
 
 def run_break_glass(settings: Settings, *, as_json: bool) -> int:
@@ -124,38 +133,52 @@ def run_break_glass(settings: Settings, *, as_json: bool) -> int:
             "Instance metadata is unavailable, so check in EC2 that the network interface below "
             "belongs to this node.\n"
         )
-    sys.stdout.write(_format_plans(plans, settings.cluster_id, view.node_name, age_seconds) + "\n")
+    services = _group_by_service(plans, view, follows)
+    text = _format_plans(services, settings.cluster_id, view.node_name, age_seconds)
+    sys.stdout.write(f"{text}\n")
     return os.EX_OK
 
 
-def confirm_routes_moved(settings: Settings) -> int:
-    """Notify the running agent that the routes of the overlay IPs now point to this node.
+def confirm_moved(settings: Settings, resources: Sequence[str]) -> int:
+    """Notify the running agent that the IPs of `resources` are here, until they have all started.
 
-    This implements `--moved`. A node can detect an Elastic IP in its instance metadata, but it
-    cannot detect a route change, so the resource's start action waits for this confirmation.
+    This implements `--moved`. A confirmation applies only to a pending start, so it cannot allow a
+    start after this command has ended. It is repeated because Pacemaker may start a resource late.
 
     Returns:
-        Exit status 0 on success. The status is 69 if the agent is unavailable, or if no start
-        action is waiting for the confirmation.
+        Exit status 0 on success. The status is 69 if the agent is unavailable, or if a resource
+        is unknown or does not start in time.
     """
+    if unknown := [name for name in resources if name not in settings.resources]:
+        print_error(f"unknown resource {unknown[0]}. Choose from: {', '.join(settings.resources)}")
+        return os.EX_UNAVAILABLE
+    names, deadline = ", ".join(resources), time.monotonic() + _START_WAIT_SECONDS
+    sys.stdout.write(f"Waiting up to {_START_WAIT_SECONDS} s for Pacemaker to start {names}.\n")
+    sys.stdout.flush()
     try:
-        with query_agent("moved", settings.socket) as response:
-            # The agent responds with the resources whose start was waiting for the confirmation.
-            confirmed = [name for name in settings.resources if name in response["resources"]]
+        while waiting := [name for name in resources if not _confirm_start(settings, name)]:
+            if time.monotonic() >= deadline:
+                print_error(
+                    f"{', '.join(waiting)} did not start on this node. It is safe to repeat the "
+                    "steps. To find the cause, run: crm_mon -1"
+                )
+                return os.EX_UNAVAILABLE
+            time.sleep(_CONFIRM_INTERVAL_SECONDS)
     except AgentUnavailableError as error:
         print_error(str(error))
         return os.EX_UNAVAILABLE
-    if not confirmed:
-        print_error(
-            "no start is waiting for a route change on this node. Repeat the steps from step 1.",
-            "Run: eip-agent break-glass",
-        )
-        return os.EX_UNAVAILABLE
-    sys.stdout.write(
-        f"The start of {', '.join(confirmed)} will continue. If the arbiter becomes available "
-        "first, the arbiter decides instead.\n"
-    )
+    sys.stdout.write(f"Started {names} on this node. To check the service, run: crm_mon -1\n")
     return os.EX_OK
+
+
+def _confirm_start(settings: Settings, resource: str) -> bool:
+    """Confirm the resource's pending start, if any. Return True if the resource has started."""
+    with query_agent("moved", settings.socket, resource=resource) as response:
+        if resource in response["resources"]:
+            return False
+    with query_agent("status", settings.socket) as response:
+        report = response["report"]
+        return bool(report and report["resources"][resource]["state"] == "started")
 
 
 def _is_well_formed(cache: CachedStatus) -> bool:
@@ -280,20 +303,22 @@ def plan_failover(
     private_ips = this_node.private_ips or ()
     # An Elastic IP is associated with one of the interface's private IPs, selected by index.
     private_ip = "" if is_overlay else private_ips[address.private_ip_index]
-    pacemaker_command, clear_command = _build_pacemaker_commands(view, resource, follows)
-    if pacemaker_command:
-        pacemaker_command = " && ".join([*_build_unban_commands(view, resource), pacemaker_command])
+    move_command, clear_command = _build_move_commands(view, resource, follows)
+    # A start that is pending now can fail before the operator continues, so always clean up.
+    cleanup = ["crm_resource", "--cleanup", "--resource", resource, "--node", view.node_name]
+    commands = [*_build_unban_commands(view, resource), shlex.join(cleanup), move_command]
     return FailoverPlan(
         resource,
         address.ip,
         message,
         details=_describe_cluster(cache, view, links, resource),
-        pacemaker_command=pacemaker_command,
+        pacemaker_command=" && ".join(filter(None, commands)),
         ec2_command=build_move_command(
             address.allocation_id, this_node.interface_id, private_ip, cache.region
         ),
-        confirm_command="eip-agent break-glass --moved" if is_overlay else "",
+        confirm_command=shlex.join([*_CONFIRM_COMMAND, resource]),
         clear_command=clear_command,
+        is_overlay=is_overlay,
     )
 
 
@@ -319,7 +344,10 @@ def _describe_cluster(
             "`crm_attribute -n no-quorum-policy -v ignore`, and undo that when they return."
         )
     if peer := _find_running_peer(view, resource):
-        notes.append(f"{peer} is running {resource} now. Make sure that a failover is necessary.")
+        notes.append(
+            f"{peer} is running {resource} now. Make sure that a failover is necessary, because "
+            "clients are not served between steps 1 and 2."
+        )
     elif address.holder not in (None, cache.instance_id):
         # According to the cache, another instance had the IP.
         name = _get_active_node_name(cache, address)
@@ -336,27 +364,26 @@ def _describe_last_active_node(name: str, *, is_reachable: bool | None) -> str:
     None if Corosync has no link status for the node.
     """
     if is_reachable is None:
-        return f"Corosync does not report whether {name} is reachable."
+        return f"Corosync does not report whether {name} is reachable. Confirm that it is off."
     if is_reachable:
         return f"Corosync can reach {name}, which is not running the resource."
-    return f"Corosync cannot reach {name}. If that node is still up, it serves until the IP moves."
+    return (
+        f"Corosync cannot reach {name}. Confirm that {name} is powered off. Otherwise, the service "
+        "can run on both nodes."
+    )
 
 
-def _build_pacemaker_commands(
+def _build_move_commands(
     view: ClusterView, resource: str, follows: Sequence[str]
 ) -> tuple[str, str]:
-    """Return a command that starts the resource on this node, and one that cleans up afterward.
+    """Return a command that moves the resource to this node, and one that cleans up afterward.
 
     If another node runs the resource, the first command moves it together with the resources that
     it `follows`, and the second command removes the bans. A command is "" if it is not needed.
     """
-    if view.resources.roles.get(resource) in ("starting", "started"):
+    is_here = view.resources.roles.get(resource) in ("starting", "started")
+    if is_here or not _find_running_peer(view, resource):
         return "", ""
-    if not _find_running_peer(view, resource):
-        # No node runs the resource, typically because its start failed without the arbiter.
-        # Cleaning up that failure makes Pacemaker try again.
-        cleanup = ["crm_resource", "--cleanup", "--resource", resource, "--node", view.node_name]
-        return shlex.join(cleanup), ""
     moves, clears = [], []
     for name in (*reversed(follows), resource):
         if peer := _find_running_peer(view, name):
@@ -442,16 +469,34 @@ def _is_overlay_ip(address: AddressStatus) -> bool:
     return address.private_ip_index == NO_PRIVATE_IP
 
 
-def _format_plans(plans: list[FailoverPlan], cluster_id: str, node: str, age_seconds: int) -> str:
-    """Return the text of `eip-agent break-glass`."""
+def _group_by_service(
+    plans: Sequence[FailoverPlan], view: ClusterView, follows: Mapping[str, Sequence[str]]
+) -> list[list[FailoverPlan]]:
+    """Group the plans of IPs that move together, because one failed start can stop them all."""
+    services: dict[frozenset[str], list[FailoverPlan]] = {}
+    for plan in plans:
+        name = plan.resource
+        parts = frozenset({view.resources.top_level.get(name, name), *follows[name]})
+        related = [other for other in services if other & parts]
+        members = [member for other in related for member in services.pop(other)]
+        services[parts.union(*related)] = [*members, plan]
+    return list(services.values())
+
+
+def _format_plans(
+    services: list[list[FailoverPlan]], cluster_id: str, node: str, age_seconds: int
+) -> str:
+    """Return the text of `eip-agent break-glass`, with one list of steps for each service."""
     age = format_duration(age_seconds)
     lines = [f"The cached state of cluster {cluster_id} on {node} is {age} old."]
-    for plan in plans:
-        lines += ["", f"{plan.address or 'Unknown IP'} ({plan.resource}): {plan.message}"]
-        if plan.details:
-            lines.append(f"  {plan.details}")
-        if plan.ec2_command:
-            lines += _format_steps(plan, node)
+    for plans in services:
+        lines.append("")
+        for plan in plans:
+            lines.append(f"{plan.address or 'Unknown IP'} ({plan.resource}): {plan.message}")
+            if plan.details:
+                lines.append(f"  {plan.details}")
+        if movable := [plan for plan in plans if plan.ec2_command]:
+            lines += _format_steps(movable, node)
     lines += [
         "",
         "Nothing was changed. When the arbiter recovers, it leaves the IP on the node serving it.",
@@ -459,18 +504,22 @@ def _format_plans(plans: list[FailoverPlan], cluster_id: str, node: str, age_sec
     return "\n".join(map(sanitize, lines))
 
 
-def _format_steps(plan: FailoverPlan, node: str) -> list[str]:
-    """Return lines with the plan's numbered commands, and where and when to run each one."""
-    lines = []
-    if not plan.pacemaker_command:
-        lines.append("  Pacemaker is already running or starting the resource on this node.")
-    lines.append(f"  To move the IP to {node}:")
-    permission = "ec2:ReplaceRoute" if plan.confirm_command else "ec2:AssociateAddress"
+def _format_steps(plans: Sequence[FailoverPlan], node: str) -> list[str]:
+    """Return lines with the numbered commands for one service, and where to run each command."""
+    lines = [f"  To fail over to {node}, run these steps in order. There is no time limit."]
+    permissions = {
+        "ec2:ReplaceRoute" if plan.is_overlay else "ec2:AssociateAddress" for plan in plans
+    }
+    move = " && ".join(plan.ec2_command for plan in plans)
+    # `crm_resource --move` fails if the resource has moved here since the steps were printed. The
+    # confirmation must run anyway.
+    confirm = shlex.join([*_CONFIRM_COMMAND, *(plan.resource for plan in plans)])
+    start = "; ".join([*(plan.pacemaker_command for plan in plans), confirm])
+    clear = " && ".join(dict.fromkeys(plan.clear_command for plan in plans if plan.clear_command))
     all_steps = [
-        ("On this node, as root", plan.pacemaker_command),
-        (f"Within a minute, on any machine with the permission {permission}", plan.ec2_command),
-        ("After that succeeds, confirm the new routes on this node, as root", plan.confirm_command),
-        ("After the resource has started, allow it on the other node again", plan.clear_command),
+        (f"On any machine with the permission {' and '.join(sorted(permissions))}", move),
+        ("On this node, as root, after step 1 has succeeded", start),
+        ("After the service has started, allow it on the other node again", clear),
     ]
     steps = [(instruction, command) for instruction, command in all_steps if command]
     for number, (instruction, command) in enumerate(steps, start=1):

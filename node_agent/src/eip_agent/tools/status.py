@@ -86,7 +86,7 @@ def run_status(socket_path: str, *, as_json: bool) -> int:
 
 
 @contextlib.contextmanager
-def query_agent(operation: str, socket_path: str) -> Iterator[dict[str, Any]]:
+def query_agent(operation: str, socket_path: str, **fields: str) -> Iterator[dict[str, Any]]:
     """Send a request such as "status" to the agent, and yield its response.
 
     Read the response inside the `with` block. If that block fails on a missing key or on a value of
@@ -97,7 +97,7 @@ def query_agent(operation: str, socket_path: str) -> Iterator[dict[str, Any]]:
             malformed response.
     """
     try:
-        response = parse_json_object(_send_request(operation, socket_path))
+        response = parse_json_object(_send_request({"op": operation, **fields}, socket_path))
     except (OSError, ValueError) as error:
         message = f"cannot query the agent on {socket_path} ({error})"
         raise AgentUnavailableError(
@@ -120,7 +120,7 @@ def query_agent(operation: str, socket_path: str) -> Iterator[dict[str, Any]]:
         raise malformed from error
 
 
-def _send_request(operation: str, socket_path: str) -> bytes:
+def _send_request(request: Mapping[str, str], socket_path: str) -> bytes:
     """Send one line of JSON to the socket, and return the response line."""
     # `connect` follows symbolic links, so the agent's user could redirect this request to a socket
     # that only root may use. Connecting through a descriptor opened with O_NOFOLLOW prevents that.
@@ -129,7 +129,7 @@ def _send_request(operation: str, socket_path: str) -> bytes:
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
             connection.settimeout(_RESPONSE_TIMEOUT_SECONDS)
             connection.connect(f"/proc/self/fd/{descriptor}")
-            connection.sendall(f'{{"op":"{operation}"}}\n'.encode())
+            connection.sendall(json.dumps(request).encode() + b"\n")
             return read_until(b"\n", connection, _RESPONSE_TIMEOUT_SECONDS, _MAX_RESPONSE_BYTES)
     finally:
         os.close(descriptor)

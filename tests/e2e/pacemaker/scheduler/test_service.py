@@ -22,7 +22,7 @@ from eip_agent.report_rules import describe_resource
 from eip_agent.state_store import StateStore
 from eip_agent.system import REAL_SYSTEM
 from eip_agent.task import contain_errors
-from eip_agent.tools.break_glass import _build_pacemaker_commands, _read_followed_resources
+from eip_agent.tools.break_glass import _build_move_commands, _read_followed_resources
 from eip_agent.tools.status import _find_resource_problems
 from eip_arbiter.aws.codec import _decode_report, encode_report
 from eip_arbiter.health.checker import ClusterHealth, HealthChecker
@@ -348,7 +348,7 @@ def test_break_glass_moves_the_service_with_its_ip(cluster: OfflineCluster, serv
     before = open_cib(cluster, text)
     follows = _read_followed_resources(before.settings)["eip"]
     view = parse_crm_mon(before.crm_mon, "n2", ("eip", *follows))
-    before.run("sh", "-c", _build_pacemaker_commands(view, "eip", follows)[0])
+    before.run("sh", "-c", _build_move_commands(view, "eip", follows)[0])
     status = before.run_transition("after").status
     assert find_running_nodes(status, "eip") == find_running_nodes(status, service) == {"n2"}
 

@@ -164,7 +164,7 @@ def _rejoin_after_manual_failover(ctx: ProductionContext) -> None:
             DestinationCidrBlock=overlay.destination,
             NetworkInterfaceId=ctx.world.nodes[ctx.standby].interface_id,
         )
-    ctx.cluster.shell(ctx.standby, "eip-agent break-glass --moved")
+    ctx.cluster.shell(ctx.standby, f"eip-agent break-glass --moved {RESOURCE}")
     with _protect(ctx, ctx.standby):
         steps.merge(ctx)
         _expect_lasting_service(ctx, ctx.started_at, 0)
