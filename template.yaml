@@ -660,8 +660,8 @@ Resources:
           - Sid: ReadDiagnostics
             Effect: Allow
             Action: [cloudwatch:DescribeAlarms, cloudwatch:GetMetricData, cloudwatch:ListDashboards,
-                     cloudwatch:ListMetrics, ec2:DescribeAddresses, ec2:DescribeInstances,
-                     lambda:GetAccountSettings, logs:GetQueryResults, logs:StopQuery]
+                     cloudwatch:ListMetrics, ec2:DescribeAddresses, ec2:DescribeAvailabilityZones,
+                     ec2:DescribeInstances, lambda:GetAccountSettings, logs:GetQueryResults, logs:StopQuery]
             Resource: "*"
 
   NodePolicy:

@@ -311,6 +311,28 @@ class ControlPlane:
             raise AwsFailureError(response["reason"], exit_code)
         return response
 
+    def resolve_zone(self, zone: str) -> str:
+        """Return this account's name for a zone ID such as "euc1-az2". Return a name unchanged.
+
+        AWS Health reports an outage by zone ID, because a zone's name can differ between accounts.
+
+        Raises:
+            CommandError: The region has no zone with this ID, or the call to EC2 failed.
+        """
+        if not re.search(r"-az[0-9]+$", zone):
+            return zone
+        try:
+            with translate_aws_errors():
+                zones = self.create_client("ec2").describe_availability_zones()["AvailabilityZones"]
+        except CommandError as error:
+            message = f"Cannot look up {zone}, so pass the zone's name instead. {error}"
+            raise CommandError(message, error.exit_code) from error
+        names: dict[str, str] = {item["ZoneId"]: item["ZoneName"] for item in zones}
+        if zone not in names:
+            message = f"{self.region_name} has no zone {zone}. Zone IDs: {', '.join(sorted(names))}"
+            raise CommandError(message, ExitCode.USAGE)
+        return names[zone]
+
     def find_status(self, cluster: str) -> dict[str, Any]:
         """Return a cluster's `status` response. An unknown cluster has no nodes or addresses."""
         try:

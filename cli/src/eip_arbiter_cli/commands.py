@@ -110,7 +110,9 @@ def cli() -> None:
 @cli.command("list")
 @click.option("--limit", type=click.IntRange(1, 10_000), default=100, help="Clusters to show.")
 @click.option("--problems", is_flag=True, help="Show only clusters that have a problem.")
-@click.option("--zone", help="Show only clusters with a node in this Availability Zone.")
+@click.option(
+    "--zone", help="Show only clusters with a node in this Availability Zone (name or ID)."
+)
 @_watch_option
 @global_options_and_context
 def list_clusters(context: Context, /, watch: bool, **filters: Any) -> ExitCode:
@@ -122,6 +124,7 @@ def list_clusters(context: Context, /, watch: bool, **filters: Any) -> ExitCode:
       eip-arbiter list --watch
       eip-arbiter list --problems --zone eu-central-1a
     """
+    filters["zone"] = context.control_plane.resolve_zone(filters["zone"] or "")
     # Omit unused filters, because an older stack refuses fields that it does not know.
     request = {name: value for name, value in filters.items() if value}
 
@@ -323,7 +326,7 @@ def cancel(context: Context, /, cluster: str | None, yes: bool, **fields: Any) -
 
 
 @cli.command()
-@click.option("--zone", required=True, help="Availability Zone to leave, such as eu-central-1a.")
+@click.option("--zone", required=True, help="Zone to leave, such as eu-central-1a or euc1-az2.")
 @_timeout_option
 @_confirmation_options
 def evacuate(context: Context, /, zone: str, timeout: int, **arguments: Any) -> ExitCode:
@@ -338,6 +341,7 @@ def evacuate(context: Context, /, zone: str, timeout: int, **arguments: Any) -> 
       eip-arbiter evacuate --zone eu-central-1a --dry-run
       eip-arbiter evacuate --zone eu-central-1a --yes -m "zone outage"
     """
+    zone = context.control_plane.resolve_zone(zone)
     evacuation = Evacuation(context.control_plane, zone, arguments["reason"] or f"evacuate {zone}")
     evacuation.plan()
     try:
@@ -361,6 +365,13 @@ def evacuate(context: Context, /, zone: str, timeout: int, **arguments: Any) -> 
 # Maintenance and setup commands
 
 
+def _parse_minutes(duration: str) -> int:
+    """Convert the value of --for, such as "2h", to minutes."""
+    if not (match := re.fullmatch(r"([0-9]+)([mhd])", duration)):
+        raise CommandError("--for requires a duration such as 30m, 2h or 7d", ExitCode.USAGE)
+    return int(match[1]) * _MINUTES_PER_UNIT[match[2]]
+
+
 def _send_change(context: Context, action: str, cluster: str, **fields: Any) -> None:
     """Send a request that changes a cluster, with the operator's name, and print the response."""
     response = context.control_plane.send(action, cluster=cluster, by=get_operator_name(), **fields)
@@ -369,12 +380,15 @@ def _send_change(context: Context, action: str, cluster: str, **fields: Any) -> 
 
 @cli.command()
 @options.cluster_argument
-@click.option("--minutes", type=click.IntRange(1, 10_080), default=60, help="Pause duration.")
+@click.option("--for", "duration", help="Duration, such as 30m, 2h or 7d. Defaults to one hour.")
+@click.option("--minutes", type=click.IntRange(1), hidden=True)  # For scripts written for 0.3.0.
 @_until_option
 @options.yes_option
 @options.reason_option
 @global_options_and_context
-def pause(context: Context, /, cluster: str | None, minutes: int, yes: bool, **fields: Any) -> None:
+def pause(
+    context: Context, /, cluster: str | None, duration: str | None, yes: bool, **fields: Any
+) -> None:
     """Pause automatic failover for a limited time.
 
     A pause also blocks planned moves by Pacemaker, so standby mode or a reboot of the active node
@@ -382,16 +396,16 @@ def pause(context: Context, /, cluster: str | None, minutes: int, yes: bool, **f
 
     \b
     Example:
-      eip-arbiter pause web --minutes 30 -m "network maintenance"
+      eip-arbiter pause web --for 30m -m "network maintenance"
     """
     cluster = context.resolve_cluster(cluster)
+    if duration and fields["minutes"]:
+        raise CommandError("--for cannot be combined with --minutes", ExitCode.USAGE)
+    # The arbiter refuses a duration that is too long, or is combined with --until.
+    if duration or not (fields["minutes"] or fields["until"]):
+        fields["minutes"] = _parse_minutes(duration or "1h")
     # A pause moves nothing by itself, so a script does not have to confirm it.
     context.confirm(f"{_PAUSE_WARNING} Pause {cluster}?", yes=yes or not sys.stdin.isatty())
-    source = click.get_current_context().get_parameter_source("minutes")
-    # Send the duration unless the user passed only --until. If the user passed both --until and
-    # --minutes, both values are sent, and the arbiter refuses the request.
-    if not fields["until"] or source is not click.core.ParameterSource.DEFAULT:
-        fields["minutes"] = minutes
     _send_change(context, "pause", cluster, **fields)
 
 
@@ -435,9 +449,7 @@ def silence(context: Context, /, key: str, duration: str | None, **fields: Any) 
     """
     # The arbiter refuses a duration that is too long, or is combined with --end or --until.
     if duration or not (fields["end"] or fields["until"]):
-        if not (match := re.fullmatch(r"([0-9]+)([mhd])", duration or "1d")):
-            raise CommandError("--for requires a duration such as 30m, 2h or 7d", ExitCode.USAGE)
-        fields["minutes"] = int(match[1]) * _MINUTES_PER_UNIT[match[2]]
+        fields["minutes"] = _parse_minutes(duration or "1d")
     # A problem's key starts with the name of its cluster.
     cluster = key.partition("/")[0]
     _send_change(context, "silence", cluster, problem=None if key == cluster else key, **fields)

@@ -83,6 +83,7 @@ def join(context: Context, /, cluster: str, **arguments: Any) -> None:
     planner = JoinPlanner(account, _find_nodes(account, arguments["node"]))
     _check_nodes(account, planner.nodes)
     planner.plan(list(zip_longest(addresses, resources)), arguments["route_table"])
+    is_set_up = _is_set_up(account.status, planner.resources.values())
     delivery = installer.Delivery(account, planner.nodes, arguments["save"])
     settings = planner.build_agent_settings()
     installer_file = installer.build_installer(settings)
@@ -90,7 +91,10 @@ def join(context: Context, /, cluster: str, **arguments: Any) -> None:
     notes += [f"WARNING: {warning}" for warning in planner.warnings]
     changes = account.confirm_and_apply(notes, yes=arguments["yes"])
     message, result = delivery.deliver(installer_file)
-    message += " Next, run `sudo eip-agent setup` on the active node."
+    if is_set_up:
+        message += " Next, run `sudo eip-agent doctor` on each node."
+    else:
+        message += " Next, run `sudo eip-agent setup` on the active node."
     message += f" Then run here: {account.build_command('doctor')}"
     if context.is_json_output:
         summary = {"changes": changes, "warnings": planner.warnings, "settings": settings}
@@ -99,6 +103,13 @@ def join(context: Context, /, cluster: str, **arguments: Any) -> None:
         # `line` is the install command that the user must paste on the nodes. It is empty if there
         # is nothing to paste.
         click.echo(f"\n{result['line']}\n\n{message}" if result["line"] else message)
+
+
+def _is_set_up(status: Mapping[str, Any], resources: Collection[str]) -> bool:
+    """Return True if a `status` response shows that all the resources already use the arbiter."""
+    in_use = {address["resource"] for address in status["addresses"] if address["active_node"]}
+    awaits_setup = any(problem["kind"] == "setup" for problem in status.get("problems", ()))
+    return in_use.issuperset(resources) and not awaits_setup
 
 
 def _find_nodes(

@@ -285,9 +285,25 @@ class TestActions:
         assert run("silence", web.id, "--for", "91d").status == 3
         assert run("silence", web.id, "--for", "2h", "--end").status == 3
 
+    def test_pause_takes_its_duration_like_silence(self, run: Run, web: Cluster) -> None:
+        assert run("pause", web.id, "--for", "2").status == 2
+        assert run("pause", web.id, "--for", "8d").status == 3
+        assert run("pause", web.id, "--for", "2h").status == 0
+        assert web.snapshot.paused_until_ms / 1000 - time.time() == pytest.approx(7200, abs=120)
+
+    def test_zone_can_be_given_by_its_id(self, run: Run, web: Cluster) -> None:
+        web.local.fleet.save_cluster_ids(frozenset({web.id}))
+        name = web.call_api("status")["nodes"][0]["zone"]
+        zones = web.aws.client("ec2", "lab").describe_availability_zones()["AvailabilityZones"]
+        (zone_id,) = (zone["ZoneId"] for zone in zones if zone["ZoneName"] == name)
+        assert web.id in run("list", "--zone", zone_id).out
+        (move,) = run("evacuate", "--zone", zone_id, "--dry-run", "--json").response["moves"]
+        assert (move["from"], move["to"]) == ("n1", "n2")
+        assert run("evacuate", "--zone", "use1-az9", "--yes").status == 2
+
     def test_pause_until_replaces_only_the_default_duration(self, run: Run, web: Cluster) -> None:
         until = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 600))
-        assert run("pause", web.id, "--until", until, "--minutes", "60").status == 3
+        assert run("pause", web.id, "--until", until, "--for", "1h").status == 3
         assert run("pause", web.id, "--until", until).status == 0
 
     def test_pause_runs_immediately_but_resume_and_remove_node_need_confirmation(

@@ -628,3 +628,10 @@ def test_leave_does_not_untag_a_route_table_that_only_another_cluster_uses(
     ec2(mixed).create_tags(Resources=[table], Tags=tags)
     run("leave", mixed.id, "--yes")
     assert read_setup(mixed) == {"table0": {"routes": "yes", **other_tags}}
+
+
+def test_join_suggests_setup_only_until_the_cluster_is_set_up(run: Run, web: Cluster) -> None:
+    assert "eip-agent setup" in run(*join_args(web, "--paste")).response["message"]
+    web.settle_on_n1()
+    upgrade = run("join", web.id, "--yes", "--paste")
+    assert (upgrade.status, "eip-agent setup" in upgrade.out) == (0, False)

@@ -32,6 +32,7 @@ GRAPHS = {
 DIAGNOSTICS = {
     "cloudwatch:DescribeAlarms",
     "cloudwatch:ListDashboards",
+    "ec2:DescribeAvailabilityZones",
     "lambda:GetAccountSettings",
 }
 """The account-wide reads that an operator needs after an alarm."""
