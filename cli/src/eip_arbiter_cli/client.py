@@ -35,7 +35,7 @@ logger = logging.getLogger("eip_arbiter_cli")
 
 DEFAULT_STACK = "eip-arbiter"
 """The stack name to try first if the user does not specify a stack."""
-READ_ONLY_ACTIONS = frozenset({"list", "status", "history", "plan", "doctor"})
+READ_ONLY_ACTIONS = frozenset({"list", "status", "history", "doctor"})
 """Actions that change nothing, so a lost response leaves no doubt about the cluster's state."""
 MAX_SUGGESTED_CLUSTERS = 10
 """The maximum number of cluster names in an error message, which keeps the message short."""

@@ -209,35 +209,11 @@ def history(context: Context, cluster: str | None, limit: int, show_all: bool) -
 
 @cli.command()
 @options.cluster_argument
-@click.option("--node", help="Node whose failure to simulate. Defaults to the active node.")
-@global_options_and_context
-def plan(context: Context, cluster: str | None, node: str | None) -> ExitCode:
-    """Show what would happen if a node failed now.
-
-    \b
-    Example:
-      eip-arbiter plan web --node n1
-    """
-    cluster = context.resolve_cluster(cluster)
-    if node is None:
-        addresses = context.control_plane.send("status", cluster=cluster)["addresses"]
-        active_nodes = {address["active_node"] for address in addresses}
-        if len(active_nodes) != 1 or None in active_nodes:
-            names = ", ".join(sorted(filter(None, active_nodes))) or "none"
-            raise CommandError(f"Specify a node with --node. Active nodes: {names}", ExitCode.USAGE)
-        node = str(active_nodes.pop())
-    response = context.control_plane.send("plan", cluster=cluster, node=node)
-    context.print_result(response, output.render_plan(response))
-    # The command succeeds if every address on the failed node has a node to move to.
-    affected = [address for address in response["addresses"] if address["from"] == response["node"]]
-    return ExitCode.OK if all(address["to"] for address in affected) else ExitCode.PROBLEMS
-
-
-@cli.command()
-@options.cluster_argument
 @global_options_and_context
 def doctor(context: Context, cluster: str | None) -> ExitCode:
     """Check everything that a failover needs.
+
+    The output also shows what would happen if the active node failed now.
 
     \b
     Example:

@@ -162,19 +162,6 @@ def render_warnings(response: Json, label: str = "Warning") -> list[Text]:
     ]
 
 
-def render_plan(response: Json) -> RenderableType:
-    """Render a `plan` response: where each address would move if the given node failed."""
-    table = _create_table("ADDRESS", "FROM", "TO", "WHAT WOULD HAPPEN", "PROBLEMS")
-    for address in response["addresses"]:
-        # An address that is on a node other than the failed node does not move.
-        is_on_other_node = address["from"] not in {None, response["node"]}
-        source = address["from"] or "none"
-        target = "stays" if is_on_other_node else (address["to"] or "none")
-        reasons = "; ".join(address["reasons"]) or "-"
-        table.add_row(format_address(address), source, target, address["message"], reasons)
-    return table
-
-
 def render_evacuation(result: Json) -> RenderableType:
     """Render the plan or the result of `evacuate`: one row for each service, then the totals."""
     table = _create_table("STATE", "CLUSTER", "RESOURCES", "FROM", "TO", "ACTION", "DETAILS")

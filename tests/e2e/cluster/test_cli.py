@@ -40,8 +40,8 @@ def wait_until_ok(deployment: Deployment) -> tuple[str, str]:
 
 def test_switchover_follows_the_plan_and_appears_in_the_history(deployment: Deployment) -> None:
     active, standby = wait_until_ok(deployment)
-    exit_code, plan = run_cli_json(deployment.aws, "plan")
-    assert (exit_code, plan["addresses"][0]["to"]) == (0, standby)
+    exit_code, plan = run_cli_json(deployment.aws, "doctor")
+    assert (exit_code, plan["failovers"][0]["to"]) == (0, standby)
     exit_code, result = run_cli_json(
         deployment.aws, "switchover", "--to", standby, "--yes", "--wait", "-m", "a test"
     )

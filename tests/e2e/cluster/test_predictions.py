@@ -1,4 +1,4 @@
-"""On a real cluster, `doctor`, `plan` and the readiness metric detect what blocks a failover."""
+"""On a real cluster, `doctor` and the readiness metric detect what blocks a failover."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ def test_failover_obstacle_is_reported_until_it_is_removed(env: Environment, obs
     active = env.world.holder()
     assert active is not None
     standby = "n2" if active == "n1" else "n1"
-    assert call_api(env, "plan", node=active)["addresses"][0]["to"] == standby
+    assert call_api(env, "doctor")["failovers"][0]["to"] == standby
 
     env.cluster.run(standby, block.format(node=standby).split())
     env.cluster.wait_until(
@@ -88,7 +88,7 @@ def test_failover_obstacle_is_reported_until_it_is_removed(env: Environment, obs
     )
     assert call_api(env, "doctor")["outcome"] == "problems"
     assert count_not_ready(env) == 1
-    (plan,) = call_api(env, "plan", node=active)["addresses"]
+    (plan,) = call_api(env, "doctor")["failovers"]
     assert any(reason in text for text in plan["reasons"]), plan
     if obstacle != "failed group member":
         assert plan["pacemaker"][standby] == ""

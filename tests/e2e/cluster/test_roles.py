@@ -161,10 +161,10 @@ def is_ready_for_switchover(env: Environment, active: str, target: str) -> bool:
     dry_run = {"action": "switchover", "cluster": CLUSTER_ID, "target": target, "dry_run": True}
     if env.aws.invoke("Api", dry_run).result["outcome"] != "would-move":
         return False
-    plan = env.aws.invoke("Api", {"action": "plan", "cluster": CLUSTER_ID, "node": active}).result
+    plan = env.aws.invoke("Api", {"action": "doctor", "cluster": CLUSTER_ID}).result
     return any(
         (ip["resource"], ip["from"], ip["to"], ip["reasons"]) == ("eip", active, target, [])
-        for ip in plan.get("addresses", [])
+        for ip in plan.get("failovers", [])
     )
 
 

@@ -13,7 +13,7 @@ from tests.support.fake_region import JSON, OF_CLUSTER, UNTAGGED_INSTANCE, Regio
 ACTIONS = st.sampled_from(
     [
         *("status", "failover", "switchover", "cancel", "pause", "resume"),
-        *("move-ip", "history", "plan", "doctor", "silence", "reboot", "", None, 7),
+        *("move-ip", "history", "doctor", "silence", "reboot", "", None, 7),
     ]
 )
 

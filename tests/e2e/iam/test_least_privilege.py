@@ -103,7 +103,6 @@ def run_all_operations(aws: AwsEmulator, cluster: Cluster) -> None:
     for api_action, request in (
         ("status", {}),
         ("history", {}),
-        ("plan", {"node": "n1"}),
         ("doctor", {}),
         ("pause", {"minutes": 1}),
         ("silence", {"problem": f"{cluster.id}/pause", "minutes": 1}),

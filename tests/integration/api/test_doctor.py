@@ -37,8 +37,9 @@ class TestDoctor:
         since = aws.journal.now()
         response = cluster.call_api("doctor")
         assert response["outcome"] == "ok", response
-        messages = [check["message"] for check in response["checks"]]
+        takeover, *messages = [check["message"] for check in response["checks"]]
         address_label = f"{cluster.public_ip} (eip)"
+        assert f"{address_label} moves to n2" in takeover
         assert messages[:2] == [
             f"n1 has {address_label} and runs eip.",
             f"n2 could take over {address_label}: the EC2 dry run succeeded.",

@@ -1,4 +1,4 @@
-"""Tests for the read-only actions `history` and `plan`, via Lambda and in the test process."""
+"""Tests for `history` and for `doctor`'s failover plan, via Lambda and in the test process."""
 
 from __future__ import annotations
 
@@ -9,13 +9,11 @@ from typing import Any
 import pytest
 from eip_arbiter.api.requests import RefusedError
 from eip_arbiter.decision.models import HistoryEntry
-from eip_arbiter.health.models import CheckResult, Ec2Findings
 from eip_arbiter.text import format_time, format_timestamp
 from eip_contract.report import ResourceState
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
-from tests.support.local_reconciler import as_writable_store
 from tools.lab.emulator.cloud import AwsEmulator
 
 
@@ -75,11 +73,8 @@ class TestHistory:
 
 
 class TestPlan:
-    def plan(self, local: LocalArbiter, cluster: Cluster, node: str = "n1") -> dict[str, Any]:
-        response = local.query("plan", cluster, node=node)
-        assert (response["outcome"], response["node"]) == ("ok", node)
-        (address,) = response["addresses"]
-        assert response["message"] == address["message"]
+    def plan(self, local: LocalArbiter, cluster: Cluster) -> dict[str, Any]:
+        (address,) = local.query("doctor", cluster)["failovers"]
         return dict(address)
 
     def test_plan_for_the_active_node_predicts_the_failover_and_changes_nothing(
@@ -89,11 +84,11 @@ class TestPlan:
         cluster.send(cluster.runs("n1", for_ms=0))
         cluster.send(cluster.stands_by("n2"))
         before, since = cluster.table(), aws.journal.now()
-        response = cluster.call_api("plan", node="n1")
-        (address,) = response["addresses"]
+        response = cluster.call_api("doctor")
+        (address,) = response["failovers"]
         assert (address["from"], address["to"], address["rule"]) == ("n1", "n2", "R070")
         moves = f"{cluster.public_ip} (eip) moves to n2"
-        assert address["message"] == f"if n1 fails now, {moves}; Pacemaker starts eip on n2"
+        assert address["message"] == f"If n1 fails now, {moves}; Pacemaker starts eip on n2."
         assert address["reasons"] == []
         assert cluster.table() == before
         assert cluster.moves(since) == []
@@ -104,17 +99,6 @@ class TestPlan:
         local.deliver(local.time_out_n1(cluster))
         assert (planned["to"], planned["rule"]) == (cluster.holder, cluster.address.rule)
         assert cluster.holder == "n2"
-
-    def test_plan_for_a_standby_node_predicts_no_move(
-        self, cluster: Cluster, local: LocalArbiter
-    ) -> None:
-        local.settle_on_n1(cluster)
-        address = self.plan(local, cluster, "n2")
-        assert (address["to"], address["rule"]) == (None, None)
-        assert address["message"] == (
-            f"if n2 fails now, {cluster.public_ip} (eip) stays with n1; "
-            "whether Pacemaker keeps eip running there without n2 is not checked"
-        )
 
     def test_plan_gives_the_reason_when_no_node_can_take_over(
         self, cluster: Cluster, local: LocalArbiter
@@ -134,7 +118,7 @@ class TestPlan:
         address = self.plan(local, cluster)
         assert (address["to"], address["rule"]) == (None, "R010")
         expected = f"no node would serve {cluster.public_ip} (eip): {cluster.id} is paused"
-        assert address["message"].startswith(f"if n1 fails now, {expected}; ")
+        assert address["message"].startswith(f"If n1 fails now, {expected}; ")
         assert address["reasons"] == [f"{cluster.id} is paused"]
 
     def test_plan_excludes_a_standby_node_that_a_peer_just_lost(
@@ -146,16 +130,13 @@ class TestPlan:
         lost = "n2 has not reported since n1 lost contact with it"
         assert (address["to"], address["reasons"]) == (None, [lost])
 
-    def test_plan_warns_when_the_last_ec2_dry_run_failed(
+    def test_plan_warns_when_the_ec2_dry_run_failed(
         self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
         local.deliver(cluster.stands_by("n2"))
         reason = "n2 cannot get the floating IP: an EC2 dry run failed with UnauthorizedOperation"
-        findings = Ec2Findings(
-            local.now_ms, dry_run_errors={cluster.instance("n2"): "UnauthorizedOperation"}
-        )
-        as_writable_store(local.fleet).save_check(cluster.id, CheckResult({"eip": findings}))
+        cluster.aws.faults.set("error", operation="AssociateAddress", code="UnauthorizedOperation")
         address = self.plan(local, cluster)
         assert (address["to"], address["reasons"]) == ("n2", [reason])
         assert f"moves to n2, but {reason}; " in address["message"]
@@ -167,10 +148,3 @@ class TestPlan:
         cluster = new_cluster(3, instance_tags=tags)
         local.settle_on_n1(cluster)
         assert self.plan(local, cluster)["to"] == "n3"
-
-    def test_plan_for_an_unknown_node_is_refused(
-        self, cluster: Cluster, local: LocalArbiter
-    ) -> None:
-        local.settle_on_n1(cluster)
-        with pytest.raises(RefusedError, match=f"{cluster.id} has no node 'n9'"):
-            local.query("plan", cluster, node="n9")

@@ -112,7 +112,7 @@ class TestDuplicateNodeName:
 
     def test_plan_for_the_name_is_refused(self, cluster: Cluster, local: LocalArbiter) -> None:
         with pytest.raises(RefusedError, match="report the same node name"):
-            local.query("plan", cluster, node="n2")
+            local.query("failover", cluster, target="n2")
 
     def test_failover_by_instance_id_succeeds(self, cluster: Cluster, local: LocalArbiter) -> None:
         local.request_failover(cluster, cluster.instance("n2"))

@@ -1,4 +1,4 @@
-"""Tests for how `plan`, `doctor` and failover requests use Pacemaker's scheduler predictions."""
+"""Tests for how `doctor` and failover requests use Pacemaker's scheduler predictions."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def report_prediction(cluster: Cluster, local: LocalArbiter, **prediction: Any) 
 
 
 def plan(local: LocalArbiter, cluster: Cluster) -> dict[str, Any]:
-    (address,) = local.query("plan", cluster, node="n1")["addresses"]
+    (address,) = local.query("doctor", cluster)["failovers"]
     return dict(address)
 
 
@@ -53,7 +53,7 @@ def test_plan_predicts_that_no_node_would_serve_when_the_standby_node_is_banned(
     assert (address["to"], address["rule"]) == (None, "R999")
     assert (address["pacemaker"], address["reasons"]) == ({"n2": ""}, [CANNOT_RUN])
     expected = f"no node would serve {cluster.public_ip} (eip): {CANNOT_RUN}"
-    assert address["message"] == f"if n1 fails now, {expected}; Pacemaker starts eip nowhere"
+    assert address["message"] == f"If n1 fails now, {expected}; Pacemaker starts eip nowhere."
 
 
 def test_plan_notes_when_no_node_has_reported_a_prediction(
@@ -86,8 +86,8 @@ def test_plan_does_not_follow_pacemaker_to_a_nofailover_node(
     report_prediction(cluster, local, next_node="n3", could_run=False)
     address = plan(local, cluster)
     assert address["to"] is None
-    assert address["message"].startswith("if n1 fails now, no node would serve ")
-    assert address["message"].endswith("; Pacemaker starts eip on n3")
+    assert address["message"].startswith("If n1 fails now, no node would serve ")
+    assert address["message"].endswith("; Pacemaker starts eip on n3.")
     assert "n3 is tagged nofailover" in address["reasons"]
 
 
@@ -124,7 +124,7 @@ def test_plan_excludes_a_node_that_just_failed(cluster: Cluster, local: LocalArb
     report_prediction(cluster, local)
     local.deliver(local.time_out_n1(cluster))
     local.deliver(cluster.runs("n2", lost=("n1",), for_ms=0))
-    (address,) = local.query("plan", cluster, node="n2")["addresses"]
+    (address,) = local.query("doctor", cluster)["failovers"]
     assert (address["from"], address["to"], address["pacemaker"]) == ("n2", None, {})
 
 

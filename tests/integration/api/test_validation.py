@@ -59,7 +59,6 @@ def test_misspelled_dry_run_field_is_refused_and_moves_nothing(
     [
         ("status", {}, "cluster"),
         ("history", {}, "cluster, limit, next_token"),
-        ("plan", {"node": "n1"}, "cluster, node"),
         ("doctor", {}, "cluster"),
         ("resume", {}, "by, cluster, reason"),
         ("pause", {"minutes": 1}, "by, cluster, minutes, reason, until"),
@@ -100,10 +99,6 @@ def test_widget_context_from_a_dashboard_button_is_accepted(cluster: Cluster) ->
                 "limit is 101: expected an integer from 1 to 100",
                 "cluster is missing: expected a cluster name",
             ],
-        ),
-        (
-            {"action": "plan", "cluster": "web"},
-            ["node is missing: expected the node that would fail"],
         ),
         (
             {"action": "doctor", "cluster": "<b>"},

@@ -133,8 +133,8 @@ def test_unconfirmed_node_is_refused_while_a_standby_node_has_not_seen_it(
     local.deliver(cluster.stands_by("n2"))
     local.deliver(cluster.stands_by("n1"))
     n3_claims(cluster, local, 5, peers=(cluster.instance("n1"),))
-    plan = local.call_api({"action": "plan", "cluster": cluster.id, "node": "n1"})
-    assert "no member has confirmed that" in str(plan["addresses"][0]["reasons"])
+    doctor = local.call_api({"action": "doctor", "cluster": cluster.id})
+    assert "no member has confirmed that" in doctor["message"]
     local.deliver(cluster.claims("n2", lost=()))
     assert (cluster.world.holder(), cluster.address.term) == ("n2", 2)
 

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 from eip_arbiter_cli import output
 from eip_arbiter_cli.options import Context
+from eip_contract.report import ReasonCode
 
 from tests.support.cli_fixtures import Run
 from tests.support.cluster_driver import Cluster
@@ -115,20 +116,23 @@ class TestQueries:
         assert (address["active_node"], address["address"]) == ("n1", web.public_ip)
         assert run("--json", "history", web.id).response["entries"][0]["rule"]
 
-    def test_plan_defaults_to_the_active_node_and_shows_no_move_for_a_standby_node(
-        self, run: Run, web: Cluster
-    ) -> None:
-        assert run("plan", web.id, "--json").response["node"] == "n1"
-        assert run("plan", web.id, "--node", "n2", "--json").response["node"] == "n2"
-        row = run("plan", web.id, "--node", "n2").out.splitlines()[1]
-        assert row.startswith(f"{web.public_ip} (eip)  n1    stays  ")
+    def test_doctor_names_the_node_that_would_take_over(self, run: Run, web: Cluster) -> None:
+        assert f"If n1 fails now, {web.public_ip} (eip) moves to n2" in run("doctor", web.id).out
 
-    def test_plan_omits_resolved_problems(self, run: Run, web: Cluster) -> None:
+    def test_doctor_exits_with_1_before_setup(self, run: Run, cluster: Cluster) -> None:
+        missing = {"could_run": False, "reason_code": ReasonCode.RESOURCE_MISSING}
+        for node in ("n1", "n2"):
+            cluster.send(cluster.stands_by(node, next_report_within_ms=60_000, **missing))
+        result = run("doctor", cluster.id, "--json")
+        failed = [check["check"] for check in result.response["checks"] if not check["ok"]]
+        assert (result.status, failed) == (1, ["setup"])
+
+    def test_doctor_omits_resolved_problems(self, run: Run, web: Cluster) -> None:
         web.call_api("pause", minutes=5)
         web.aws.invoke("Reconciler", {})
-        assert "is paused" in run("plan", web.id).out
+        assert "is paused" in run("doctor", web.id).out
         web.call_api("resume")
-        assert "is paused" not in run("plan", web.id).out
+        assert "is paused" not in run("doctor", web.id).out
 
     def test_doctor_exits_with_1_when_a_check_fails(self, run: Run, web: Cluster) -> None:
         before_pause = run("doctor", web.id)

@@ -160,8 +160,7 @@ SCENARIOS = {
     "doctor": Scenario("doctor web", ExitCode.PROBLEMS, "See docs/runbook.md#", standby=BANNED),
     "list": Scenario("list", ExitCode.OK),
     "history": Scenario("history web", ExitCode.OK, "R050"),
-    "plan": Scenario("plan web", ExitCode.OK),
-    "plan without a standby": Scenario("plan web", ExitCode.PROBLEMS, standby=BANNED),
+    "healthy doctor": Scenario("doctor web", ExitCode.OK),
 }
 
 

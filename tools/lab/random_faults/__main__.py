@@ -45,9 +45,7 @@ def parse_arguments(argv: Sequence[str] | None = None) -> argparse.Namespace:
     add("--seed", type=int, help="seed from which the runs are drawn")
     add("--first", type=int, default=1, help="number of the first run")
     add("--nodes", type=int, choices=(2, 3), help="select only runs with this many nodes")
-    add(
-        "--predictions", action="store_true", help="check that readiness, plan and doctor are right"
-    )
+    add("--predictions", action="store_true", help="check that readiness and doctor are right")
     add("--jobs", type=int, default=2, help="maximum number of clusters at a time")
     add("--timeline", action="store_true", help="also print the details of runs that pass")
     add("--json", type=Path, metavar="FILE", help="write the report to this file")

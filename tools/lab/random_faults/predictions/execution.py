@@ -116,8 +116,8 @@ def _list_required_services(editor: ClusterEditor, plan: PredictionPlan) -> list
 def _request_prediction(editor: ClusterEditor, services: Sequence[str]) -> Prediction:
     lab = editor.lab
     metrics = lab.aws.invoke("Reconciler", {}).result
-    (planned,) = lab.call_api("plan", node=editor.holder)["addresses"]
     doctor = lab.call_api("doctor")
+    (planned,) = doctor["failovers"]
     agent_node = next(iter(editor.live_standby_nodes), "")
     levels = _run_agent_doctor(lab, agent_node) if agent_node else {}
     return Prediction(

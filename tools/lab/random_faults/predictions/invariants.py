@@ -17,9 +17,9 @@ class Prediction:
     Attributes:
         is_serving: The active node was running the service. This is observed, not predicted.
         not_ready: The reconciler's readiness metric. 0 means that a failover would work.
-        plan_target: The node that would get the IP according to `plan`.
-        plan_obstacles: The reasons that `plan` gave why a failover would not work.
-        plan_message: The summary from `plan`.
+        plan_target: The node that would get the IP according to `doctor`.
+        plan_obstacles: The reasons that `doctor` gave why a failover would not work.
+        plan_message: The summary from `doctor`.
         doctor_ok: The arbiter's `doctor` found no problem.
         doctor_message: The summary from the arbiter's `doctor`.
         agent_node: The standby node on which `eip-agent doctor` ran, if any.

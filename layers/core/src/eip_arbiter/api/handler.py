@@ -48,7 +48,6 @@ ACTIONS = {
     "list": Action(queries.list_clusters, is_read_only=True),
     "status": Action(queries.get_status, is_read_only=True),
     "history": Action(queries.get_history, is_read_only=True),
-    "plan": Action(queries.plan_failover, is_read_only=True),
     "doctor": Action(queries.run_doctor, is_read_only=True),
     "failover": Action(failover.request_failover),
     "switchover": Action(failover.request_failover),

@@ -1,4 +1,4 @@
-"""The read-only API actions: `list`, `status`, `history`, `plan` and `doctor`.
+"""The read-only API actions: `list`, `status`, `history` and `doctor`.
 
 Each response has a `message` for people, and fields with the same information for scripts. Every
 action except `list` requires the request field `cluster`. Every action raises `RefusedError` if the
@@ -22,29 +22,29 @@ Terms:
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
 
-from eip_contract.report import ReportRejected, ResourceState
+from eip_contract.report import ReportRejected
 
+from eip_arbiter.api.prediction import predict_failover
 from eip_arbiter.api.requests import (
     Dependencies,
     Payload,
     RefusedError,
     UnavailableError,
-    find_node,
     load_cluster,
 )
 from eip_arbiter.arbitration import history
 from eip_arbiter.arbitration.discovery import plan_sync
 from eip_arbiter.decision import decide
 from eip_arbiter.decision.context import RuleContext
-from eip_arbiter.decision.models import ClusterState, Decision, Grant, Node
+from eip_arbiter.decision.models import ClusterState, Node
 from eip_arbiter.health.checker import ClusterHealth
 from eip_arbiter.health.models import SEVERITY_LABELS, STATE_BY_SEVERITY, CheckResult
 from eip_arbiter.health.problems import AddressHealth
-from eip_arbiter.health.readiness import cannot_run_reason, list_standby_nodes, unreachable_reason
+from eip_arbiter.health.readiness import list_standby_nodes, unreachable_reason
 from eip_arbiter.ports import TAG_CLUSTER, UNAUTHORIZED, Ec2Error, StoreError, TagScan
 from eip_arbiter.reconciler.loop import DryRunBudget
 from eip_arbiter.text import format_time, format_timestamp, join_names
@@ -127,7 +127,8 @@ def get_status(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         - `replaced_pause`: The earlier pause that the current pause extended. None if the cluster
           is not paused or no pause was extended.
     """
-    cluster, state = _check_cluster(deps, payload)
+    state = load_cluster(deps.arbiter.store, payload)
+    cluster = deps.checker.check_cluster(state, deps.fleet.read_last_check(state.cluster_id))
     summary = format_summary(cluster)
     nodes = sorted(state.verified_nodes.values(), key=lambda node: node.name)
     now_ms = deps.arbiter.clock()
@@ -198,28 +199,6 @@ def get_history(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     }
 
 
-def plan_failover(deps: Dependencies, payload: Payload) -> dict[str, Any]:
-    """Predict what would happen to each floating IP if a node failed now.
-
-    Request fields:
-        node: The name or instance ID of the node that is assumed to fail.
-
-    Returns:
-        `outcome` ("ok"), `cluster`, `node`, `message` and `addresses` (see `_plan_address`).
-    """
-    name = payload.read_name("node", "the node that would fail")
-    cluster, state = _check_cluster(deps, payload)
-    node = find_node(state, name)
-    plans = [_plan_address(health, node) for health in cluster.addresses]
-    return {
-        "outcome": "ok",
-        "cluster": state.cluster_id,
-        "node": node.name,
-        "addresses": plans,
-        "message": "; ".join(plan["message"] for plan in plans),
-    }
-
-
 def run_doctor(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     """Diagnose one cluster by checking its current tags, routes and permissions in EC2.
 
@@ -230,6 +209,7 @@ def run_doctor(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         otherwise. Each item of `checks` has the fields `check` (a name), `ok` and `message`. The
         response also has `cluster`, `severity` and `problems`, as in the `status` action, and
         `warnings`, as in the dry run of a failover. Warnings do not affect the outcome.
+        `failovers` has the result of `predict_failover` for each IP that has an active node.
     """
     state = load_cluster(deps.arbiter.store, payload)
     result = deps.fleet.read_last_check(state.cluster_id)
@@ -249,26 +229,28 @@ def run_doctor(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         budget.error_code = error.code
     cluster = deps.checker.check_cluster(state, result)
     # Each check is a tuple of a name, whether the check passed, and a message.
-    checks = [(item.kind, item.kind == "setup", item.full_message) for item in cluster.problems]
+    checks = [(item.kind, False, item.full_message) for item in cluster.problems]
     checks += _check_node_tags(state, result)
     if budget.error_code:
         checks.append(("ec2", False, f"Some EC2 checks did not complete: {budget.error_code}."))
     checks += [("routes", ok, message) for message, ok in route_checks]
+    failovers = []
+    for health in cluster.addresses:
+        if holder := health.context.holder:
+            failovers.append(prediction := predict_failover(health, holder))
+            # During an outage, the problem already explains why no node has taken over.
+            if not health.outage:
+                checks.append(("takeover", health.failover == "yes", prediction["message"]))
     checks += _list_passed_checks(cluster, state, scan, has_ec2_results=not budget.error_code)
     failures = [message for _, ok, message in checks if not ok]
     return {
         "outcome": "problems" if failures else "ok",
         **{name: format_summary(cluster)[name] for name in ("cluster", "severity", "problems")},
         "checks": [{"check": name, "ok": ok, "message": message} for name, ok, message in checks],
+        "failovers": failovers,
         "warnings": [warning._asdict() for warning in cluster.move_warnings] + subscriptions,
         "message": " ".join(failures) or cluster.message,
     }
-
-
-def _check_cluster(deps: Dependencies, payload: Payload) -> tuple[ClusterHealth, ClusterState]:
-    """Validate the request, and return the health and the state of the requested cluster."""
-    state = load_cluster(deps.arbiter.store, payload)
-    return deps.checker.check_cluster(state, deps.fleet.read_last_check(state.cluster_id)), state
 
 
 # Helpers for `list`, `status` and `history`
@@ -412,140 +394,6 @@ def _format_node(cluster: ClusterHealth, node: Node) -> dict[str, Any]:
         "failing": list(report.health_failures),
         "ec2": node.ec2_event.state if node.ec2_event else None,
     }
-
-
-# Helpers for `plan`
-
-
-def _plan_address(health: AddressHealth, failed_node: Node) -> dict[str, Any]:
-    """Predict what would happen to one floating IP if `failed_node` failed now.
-
-    Returns:
-        A dictionary with `resource`, `address`, `message` and these fields:
-
-        - `from`: The name of the active node, or None if there is none.
-        - `to`: The name of the node that would get the IP, or None if the IP would not move.
-        - `rule`: The ID of the deciding rule, or None if `failed_node` is not the active node.
-        - `pacemaker`: Where each standby node expects Pacemaker to start the resource.
-        - `reasons`: Everything that would prevent a failover, or rule out a particular node.
-    """
-    context, readiness, address = health.context, health.readiness, health.context.address
-    label = history.describe_address(address)
-    holder_name = context.node_name(address.holder)
-    source = holder_name if address.holder else None
-    plan: dict[str, Any] = {"resource": address.resource, "address": address.ip, "from": source}
-    premise = f"if {failed_node.name} fails now"
-    if context.holder is not failed_node:
-        message = f"{premise}, {label} stays with {holder_name}"
-        if address.holder:
-            caveat = f"whether Pacemaker keeps {address.resource} running there"
-            message += f"; {caveat} without {failed_node.name} is not checked"
-        plan |= {"to": None, "rule": None, "pacemaker": {}, "reasons": []}
-        return {**plan, "message": message}
-    decision = _simulate_failure(failed_node, context, set(readiness.next_nodes.values()))
-    target_id = decision.holder if isinstance(decision, Grant) else None
-    # `node_reasons` says why each unready standby node cannot take over. Only some of those nodes
-    # block the failover. The message shows only the first reason, so sort the blocking nodes first
-    # (False sorts before True).
-    node_reasons = readiness.node_reasons
-    unready_ids = sorted(node_reasons, key=lambda node_id: node_id not in readiness.blocking_nodes)
-    reasons = [f"{context.state.cluster_id} is paused"] if context.is_paused else []
-    reasons += filter(None, [readiness.reason, health.outage.reason if health.outage else ""])
-    reasons += [f"{context.node_name(node_id)} {node_reasons[node_id]}" for node_id in unready_ids]
-    # The message starts with the result, which matters most. If the IP would move, the result names
-    # the target. Otherwise, it gives the first reason. If there are no reasons, it is the rule's
-    # own message, which might say that an earlier move must finish first.
-    result = f"no node would serve {label}: {reasons[0]}" if reasons else decision.message
-    if target_id:
-        result = f"{label} moves to {context.node_name(target_id)}"
-        if target_id in node_reasons:
-            result += f", but {context.node_name(target_id)} {node_reasons[target_id]}"
-    return {
-        **plan,
-        "to": context.node_name(target_id) if target_id else None,
-        "rule": decision.rule,
-        "pacemaker": dict(readiness.next_nodes),
-        "reasons": reasons,
-        "message": f"{premise}, {result}; {_describe_predictions(context, readiness.next_nodes)}",
-    }
-
-
-def _describe_predictions(context: RuleContext, predictions: Mapping[str, str]) -> str:
-    """Return a sentence that says where Pacemaker would start the resource after a failure.
-
-    Args:
-        context: The floating IP whose resource would be started.
-        predictions: Each key is the name of a node that made a prediction. The value is the name of
-            the node that would start the resource, or "" if no node would start it.
-    """
-    resource, targets = context.address.resource, set(predictions.values())
-    if not targets:
-        assumption = "assuming any eligible node"
-        return f"no node has reported where Pacemaker starts {resource}; {assumption}"
-    if len(targets) > 1:
-        views = (
-            f"{name} says {target or 'nowhere'}" for name, target in sorted(predictions.items())
-        )
-        return f"the nodes disagree on where Pacemaker starts {resource} ({', '.join(views)})"
-    target = targets.pop()
-    return f"Pacemaker starts {resource} {f'on {target}' if target else 'nowhere'}"
-
-
-def _simulate_failure(
-    failed_node: Node, context: RuleContext, next_nodes: Collection[str]
-) -> Decision:
-    """Return the decision that the rules would make if the active node stopped reporting now.
-
-    The rules move the IP only after the active node has been silent for long enough, so they must
-    be evaluated at a future time. The required silence depends on which node claims the IP. This
-    function therefore simulates twice. The first pass looks ahead by the default challenge timeout
-    to find the claiming node. The second pass looks ahead by the silence required for that node.
-
-    Args:
-        failed_node: The active node.
-        context: The floating IP and the current state.
-        next_nodes: The names of the nodes on which Pacemaker is expected to start the resource.
-    """
-    at_ms = context.now_ms + context.policy.challenge_timeout_ms
-    state = _simulate_claims(failed_node, context, next_nodes, at_ms)
-    first_pass = replace(context, state=state, now_ms=at_ms)
-    if first_pass.best_claimant:
-        at_ms = context.now_ms + first_pass.allowed_silence_ms(first_pass.best_claimant)
-    state = _simulate_claims(failed_node, context, next_nodes, at_ms)
-    return decide(state, context.address.resource, context.policy, at_ms)
-
-
-def _simulate_claims(
-    failed_node: Node, context: RuleContext, next_nodes: Collection[str], at_ms: int
-) -> ClusterState:
-    """Return the state as it would be at the future time `at_ms` if `failed_node` failed now.
-
-    `next_nodes` names the nodes on which Pacemaker is expected to start the resource. Each of them
-    that is a reachable standby node gets a simulated report. In that report, the node has lost
-    contact with `failed_node` and claims the IP. If `next_nodes` is empty, Pacemaker's choice is
-    unknown, so every standby node that could take over gets such a report.
-    """
-    nodes, resource = dict(context.state.nodes), context.address.resource
-    for node in list_standby_nodes(context):
-        report = node.report
-        obstacle = context.cannot_take_over_reason(node) or cannot_run_reason(context, node)
-        would_start = (node.name in next_nodes) if next_nodes else (not obstacle)
-        if report is None or not would_start or unreachable_reason(context, node):
-            continue
-        claim = replace(
-            report,
-            received_at_ms=at_ms,
-            delay_ms=0,
-            next_report_within_ms=context.policy.fast_report_ms,
-            members=tuple(name for name in report.members if name != failed_node.name),
-            # The value is how long `failed_node` will have been unreachable.
-            suspects={failed_node.name: at_ms - context.now_ms},
-            # A resource that is starting (for 0 ms so far) and awaiting its IP makes this a claim.
-            resources={**report.resources, resource: ResourceState("starting", 0)},
-            pending_claims=(resource,),
-        )
-        nodes[node.instance_id] = replace(node, report=claim, challenge_since_ms=context.now_ms)
-    return replace(context.state, nodes=nodes)
 
 
 # Helpers for `doctor`

@@ -29,6 +29,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 
+from eip_contract.reply import SPLIT_BRAIN
 from eip_contract.report import ReasonCode, ResourceState
 from eip_contract.validation import SUBJECT_PATTERN
 
@@ -165,8 +166,7 @@ def partitioned_reason(context: RuleContext, node: Node) -> str | None:
 def cannot_run_reason(context: RuleContext, node: Node) -> str | None:
     """Return a reason if Pacemaker would not run the IP's resource on the node, or else None."""
     reported = get_reported_resource(context, node)
-    # A node that is already starting or running the resource can evidently run it.
-    if reported.could_run is not False or context.is_claiming(node):
+    if reported.could_run is not False or _is_chosen_by_pacemaker(context, node):
         return None
     if (
         SUBJECT_PATTERN.match(failed := reported.failed_resource)
@@ -174,6 +174,20 @@ def cannot_run_reason(context: RuleContext, node: Node) -> str | None:
     ):
         return f"cannot run {context.address.resource}, because {failed} failed on {node.name}"
     return f"cannot run {context.address.resource}{format_pacemaker_reason(reported)}"
+
+
+def _is_chosen_by_pacemaker(context: RuleContext, node: Node) -> bool:
+    """Return True if the node claims the IP, or has stopped doing so only because of a split-brain.
+
+    Pacemaker records a refused start as a failure, and so predicts that the node cannot run the
+    resource. However, the node's agent clears that failure as soon as the holder fails.
+    """
+    reported = get_reported_resource(context, node)
+    failed = context.state.addresses.get(reported.reason_subject)
+    reply = failed.replies.get(node.instance_id) if failed else None
+    was_refused = reply is not None and reply.reason == SPLIT_BRAIN
+    has_failed = reported.reason_code is ReasonCode.RESOURCE_FAILED
+    return context.is_claiming(node) or (has_failed and was_refused)
 
 
 def format_pacemaker_reason(reported: ResourceState) -> str:
@@ -357,7 +371,7 @@ def _predict_next_nodes(context: RuleContext, ready: Mapping[str, Node]) -> dict
         if unreachable_reason(context, node) or partitioned_reason(context, node):
             continue
         reported = get_reported_resource(context, node)
-        predicted = node.name if context.is_claiming(node) else reported.next_node
+        predicted = node.name if _is_chosen_by_pacemaker(context, node) else reported.next_node
         # Use only a prediction that exists and does not name the holder. A prediction that names
         # the holder does not show what would happen if the holder failed.
         if predicted not in (None, context.node_name(context.address.holder)):
