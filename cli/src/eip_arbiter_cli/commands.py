@@ -188,8 +188,11 @@ def _print_query(context: Context, query: Query, *, watch: bool) -> ExitCode:
 @options.cluster_argument
 @click.option("--limit", type=click.IntRange(1), default=20, help="Entries to show.")
 @click.option("--all", "show_all", is_flag=True, help="Show all entries, regardless of --limit.")
+@click.option("-v", "--verbose", is_flag=True, help="Also show each entry's term and rule ID.")
 @global_options_and_context
-def history(context: Context, cluster: str | None, limit: int, show_all: bool) -> None:
+def history(
+    context: Context, cluster: str | None, limit: int, show_all: bool, verbose: bool
+) -> None:
     """Show recent moves and refusals, with their reasons.
 
     \b
@@ -204,7 +207,7 @@ def history(context: Context, cluster: str | None, limit: int, show_all: bool) -
         page = read_page(limit=min(missing, _HISTORY_PAGE_SIZE), next_token=response["next_token"])
         response["entries"] += page["entries"]
         response["next_token"] = page["next_token"]
-    context.print_result(response, output.render_history(response))
+    context.print_result(response, output.render_history(response, verbose=verbose))
 
 
 @cli.command()

@@ -127,18 +127,18 @@ def _render_timeline(periods: Sequence[Json]) -> Text:
     return text.append(" now")
 
 
-def render_history(response: Json) -> RenderableType:
+def render_history(response: Json, *, verbose: bool = False) -> RenderableType:
     """Render a `history` response, which lists the newest entry first.
 
-    TERM is a counter that increases each time the arbiter assigns the address to a node. RULE is
-    the ID of the rule that made the decision.
+    `verbose` adds two columns. TERM increases each time the arbiter assigns the address to a node.
+    RULE is the ID of the rule that made the decision.
     """
-    table = _create_table("TIME", "RESOURCE", "TERM", "RULE", "MESSAGE")
+    table = _create_table("TIME", "RESOURCE", *(("TERM", "RULE") if verbose else ()), "MESSAGE")
     for entry in response["entries"]:
         # The resource "*" marks an entry about the whole cluster.
         resource = entry["resource"].replace("*", "-")
-        term = str(entry["term"] or "-")
-        table.add_row(format_time(entry["at"]), resource, term, entry["rule"], entry["message"])
+        details = (str(entry["term"] or "-"), entry["rule"]) if verbose else ()
+        table.add_row(format_time(entry["at"]), resource, *details, entry["message"])
     footer = "Older entries are not shown. Use --all to show them."
     return Group(table, footer) if response.get("next_token") else table
 

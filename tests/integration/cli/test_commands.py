@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import threading
 import time
 from pathlib import Path
@@ -153,6 +154,13 @@ class TestQueries:
         assert run("history", cluster.id, "--all", "--limit", "1", "--json").response == complete
         _, *rows, footer = run("history", cluster.id, "--limit", "3").out.splitlines()
         assert (len(rows), "--all" in footer) == (3, True)
+
+    def test_rule_and_term_appear_only_with_verbose(self, run: Run, web: Cluster) -> None:
+        assert re.search(r" 1 +R050 ", run("history", web.id, "--verbose").out)
+        for command in ("history", "status", "doctor", "switchover --dry-run"):
+            result = run(*command.split(), web.id)
+            assert result.status == 0
+            assert not re.search(r"(?i)\b(R\d{3}|term)\b", result.out + result.err)
 
     def test_history_shows_times_in_the_local_time_zone(self, run: Run, web: Cluster) -> None:
         result = run("history", web.id, "--limit", "1")

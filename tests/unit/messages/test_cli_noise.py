@@ -159,7 +159,7 @@ SCENARIOS = {
     "status": Scenario("status web", ExitCode.PROBLEMS, "Run: ", standby=BANNED),
     "doctor": Scenario("doctor web", ExitCode.PROBLEMS, "See docs/runbook.md#", standby=BANNED),
     "list": Scenario("list", ExitCode.OK),
-    "history": Scenario("history web", ExitCode.OK, "R050"),
+    "history": Scenario("history web --verbose", ExitCode.OK, "R050"),
     "healthy doctor": Scenario("doctor web", ExitCode.OK),
 }
 

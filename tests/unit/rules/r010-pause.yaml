@@ -31,7 +31,7 @@
   changes: {addresses.eip.phase: moving}
   near_miss_of: R010
   expect: {rule: R031, kind: resume}
-  message: "the move of 203.0.113.10 (eip) to n1 (term 7) did not finish and is being resumed"
+  message: "the move of 203.0.113.10 (eip) to n1 did not finish and is being resumed"
 
 - name: steady-state-while-paused
   description: Nothing changes in a paused cluster, so nothing is logged.

@@ -198,7 +198,7 @@
   extends: request-target-is-still-starting
   changes: {addresses.eip.phase: moving, addresses.eip.granted: 500 ms ago}
   expect: {rule: R031, kind: resume}
-  message: "the move of 203.0.113.10 (eip) to n1 (term 7) did not finish and is being resumed"
+  message: "the move of 203.0.113.10 (eip) to n1 did not finish and is being resumed"
 
 - name: requested-move-is-denied
   description: EC2 denied the move to the target, so the request ends.

@@ -16,7 +16,7 @@
   changes: {addresses.eip.deadline: 0 ms ago}
   near_miss_of: R030
   expect: {rule: R031, kind: resume}
-  message: "the move of 203.0.113.10 (eip) to n2 (term 8) did not finish and is being resumed"
+  message: "the move of 203.0.113.10 (eip) to n2 did not finish and is being resumed"
 
 - name: the-move-is-confirmed
   description: The move was confirmed in time, so there is nothing to resume.
@@ -44,7 +44,7 @@
   changes: {nodes.n2.received: 1 s ago}
   near_miss_of: R070
   expect: {rule: R031, kind: resume}
-  message: "the move of 203.0.113.10 (eip) to n2 (term 8) did not finish and is being resumed"
+  message: "the move of 203.0.113.10 (eip) to n2 did not finish and is being resumed"
 
 - name: the-new-holder-died-while-paused
   description: >-
@@ -66,21 +66,21 @@
   addresses:
     eip: {holder: n2, found_on: n1, term: 8, phase: moving, granted: 30 s ago, deadline: 1 s ago}
   expect: {rule: R031, kind: update}
-  message: "the move of 203.0.113.10 (eip) to n2 (term 8) is waiting: n2 does not run the service, and n1 may be running it"
+  message: "the move of 203.0.113.10 (eip) to n2 is waiting: n2 does not run the service, and n1 may be running it"
 
 - name: old-instance-is-stopping-before-the-move-finished
   description: n1 can serve until its instance is off, so the move still waits.
   extends: the-target-stopped-before-the-move-finished
   changes: {nodes.n1.ec2.state: stopping}
   expect: {rule: R031, kind: update}
-  message: "the move of 203.0.113.10 (eip) to n2 (term 8) is waiting: n2 does not run the service, and n1 may be running it"
+  message: "the move of 203.0.113.10 (eip) to n2 is waiting: n2 does not run the service, and n1 may be running it"
 
 - name: old-instance-is-off-before-the-move-finished
   description: n1 cannot be serving, so the move does no harm.
   extends: the-target-stopped-before-the-move-finished
   changes: {nodes.n1.ec2.state: stopped}
   expect: {rule: R031, kind: resume}
-  message: "the move of 203.0.113.10 (eip) to n2 (term 8) did not finish and is being resumed"
+  message: "the move of 203.0.113.10 (eip) to n2 did not finish and is being resumed"
 
 - name: both-nodes-stopped-and-then-became-unreachable
   description: >-
@@ -88,7 +88,7 @@
   extends: the-target-stopped-before-the-move-finished
   changes: {nodes.n1.received: 25 s ago, nodes.n2.received: 28 s ago}
   expect: {rule: R031, kind: update}
-  message: "the move of 203.0.113.10 (eip) to n2 (term 8) is waiting: n2 does not run the service, and n1 may be running it"
+  message: "the move of 203.0.113.10 (eip) to n2 is waiting: n2 does not run the service, and n1 may be running it"
 
 - name: both-nodes-stopped-before-the-move-finished
   description: >-
@@ -96,7 +96,7 @@
   extends: the-target-stopped-before-the-move-finished
   changes: {nodes.n1.received: 0 s ago}
   expect: {rule: R031, kind: resume}
-  message: "the move of 203.0.113.10 (eip) to n2 (term 8) did not finish and is being resumed"
+  message: "the move of 203.0.113.10 (eip) to n2 did not finish and is being resumed"
 
 - name: new-holder-died-before-the-move-deadline
   description: Even a failover does not interrupt a move before its deadline.
@@ -110,4 +110,4 @@
   extends: move-is-overdue
   changes: {nodes.n2.moved_externally: [eip]}
   expect: {rule: R031, kind: resume}
-  message: "the move of 203.0.113.10 (eip) to n2 (term 8) is left to another resource agent"
+  message: "the move of 203.0.113.10 (eip) to n2 is left to another resource agent"

@@ -511,11 +511,11 @@ def _render_timeline(cluster: ClusterHealth, now_ms: int, last_run_ms: int) -> E
 
 
 def _render_history(history: Sequence[HistoryEntry], count: int, buttons: Buttons) -> Element:
-    """Render the first `count` entries with their age, time and rule, and a link to any others."""
+    """Render the first `count` entries with their age and time, and a link to any others."""
     items = []
     for entry in history[:count]:
-        details = [format_age(buttons.now_ms - entry.at_ms), format_time(entry.at_ms), entry.rule]
-        footer = element("div", ", ".join(filter(None, details)), class_="dim")
+        details = [format_age(buttons.now_ms - entry.at_ms), format_time(entry.at_ms)]
+        footer = element("div", ", ".join(details), class_="dim")
         items.append(element("li", entry.message, footer))
     if len(history) > count:
         page_id = f"{history[count].cluster_id}/{history[count].position}"

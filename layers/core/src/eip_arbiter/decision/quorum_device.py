@@ -310,7 +310,7 @@ def _reason_to_give_vote(context: RuleContext, node: Node) -> str | None:
     )
     decision = rules.evaluate_rules(rules.AUTOMATIC_RULES, context_as_claimant)
     if isinstance(decision, Grant) and decision.holder == node.instance_id:
-        return f"{decision.facts.reason} (rule {decision.rule})"
+        return decision.facts.reason
     is_requested = context.request_for(node) or _is_forced_target(context, node)
     return "an operator requested it" if is_requested else None
 

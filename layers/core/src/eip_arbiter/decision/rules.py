@@ -164,7 +164,7 @@ def r031_resume(context: RuleContext) -> Decision | None:
     if not _should_finish_move(context) or liveness.has_left(context.holder):
         return None
     address, target_name = context.address, _holder_name(context)
-    move = f"the move of {_describe_address(context)} to {target_name} (term {address.term})"
+    move = f"the move of {_describe_address(context)} to {target_name}"
     # A newer report from one of these nodes could change whether the move has to wait. So the
     # decision is committed only if their reports are still the newest.
     nodes = [context.holder, *(context.possible_locations if context.is_target_stopped else ())]
