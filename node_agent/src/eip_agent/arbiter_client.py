@@ -155,8 +155,8 @@ class AwsArbiterClient:
         """Return the open problems from the arbiter's last check, which runs once a minute.
 
         Each problem has the keys `severity`, `message`, `details` and `command`. Problems that are
-        caused by another problem are omitted. So is a pending setup, which the node can see itself
-        without that delay.
+        caused by another problem are omitted. So are a pending setup and maintenance mode, which
+        the node can see itself without that delay.
         """
         try:
             # The `FINDINGS` attribute holds the check's result as JSON in a DynamoDB string ("S").
@@ -169,7 +169,7 @@ class AwsArbiterClient:
             return [
                 {name: str(problem[name]) for name in fields}
                 for problem in problems
-                if not problem["cause"] and problem.get("kind") != "setup"
+                if not problem["cause"] and problem.get("kind") not in ("setup", "maintenance")
             ]
         except PARSE_ERRORS as error:
             raise AwsError("http", "the list of problems cannot be read") from error

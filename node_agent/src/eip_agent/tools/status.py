@@ -23,6 +23,7 @@ import time
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from eip_contract.report import ReasonCode
 from eip_contract.state import SETTLED
 from eip_contract.validation import MAX_COUNTER, PARSE_ERRORS, parse_json_object
 
@@ -294,6 +295,9 @@ def _find_resource_problems(response: Mapping[str, Any]) -> Iterator[str]:
             yield f"the service of {name} is incomplete here: {fact}. Run: crm_resource --why"
     for name, resource in resources.items():
         reason = resource.get("reason", "")
+        has_failed = resource.get("reason_code") == ReasonCode.RESOURCE_FAILED.value
+        if has_failed and resource.get("reason_subject") in response["refused_starts"]:
+            continue  # The agent clears this failure before a failover.
         # Both keys are predictions by Pacemaker's scheduler, and are None without a prediction.
         # `could_run` is whether this node could run the resource. `next_node` is the node that
         # would take over, or "" if no node would.

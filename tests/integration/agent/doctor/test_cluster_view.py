@@ -9,6 +9,7 @@ from eip_agent.node_state import ClusterView, Membership, Placement
 from eip_agent.pacemaker.crm_mon import parse_crm_mon
 from eip_agent.tools.doctor import node
 from eip_agent.tools.doctor.resource_checks import check_placement
+from eip_contract.report import ReasonCode
 
 from tests.support.agent.doctor_samples import get_only_problem, list_problems
 
@@ -122,3 +123,9 @@ def test_starting_pacemaker_is_not_blamed_on_acls() -> None:
     ):
         assert "still starting" in finding.message + finding.remediation
         assert "ACL" not in finding.message + finding.remediation
+
+
+def test_placement_check_does_not_fail_for_a_start_that_the_agent_refused() -> None:
+    placement = Placement(False, "", "eip has failed", ReasonCode.RESOURCE_FAILED, "eip")
+    assert check_placement("eip", placement, "n2", ("n1", "n2"), ["eip"]).level == "warning"
+    assert check_placement("eip", placement, "n2", ("n1", "n2"), []).level == "failure"

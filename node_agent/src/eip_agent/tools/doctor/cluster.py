@@ -11,7 +11,7 @@ CIB: `cib.root` is its XML, and `cib.status` is the XML output of `crm_mon` for 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
 from eip_contract.fencing import FAILED, PENDING, REQUIRED
 from eip_contract.vote import SYNC_TIMEOUTS_MS
@@ -51,6 +51,7 @@ from eip_agent.tools.doctor.resource_checks import (
     check_takeovers,
     try_predict_placements,
 )
+from eip_agent.tools.doctor.service import check_service_resources
 
 TWO_NODES = 2
 QDEVICE_UNIT_PATH = "/etc/systemd/system/corosync-qdevice.service"
@@ -256,13 +257,16 @@ def _is_quorate(quorum_output: str) -> bool:
     return "Quorate:          Yes" in quorum_output
 
 
-def check_pacemaker(cib: Cib, view: ClusterView, holders: Mapping[str, str]) -> Iterator[Finding]:
+def check_pacemaker(
+    cib: Cib, view: ClusterView, holders: Mapping[str, str], refused_starts: Collection[str] = ()
+) -> Iterator[Finding]:
     """Check Pacemaker's cluster options, ACLs and alerts, and each resource that the agent watches.
 
     Args:
         cib: A copy of the live CIB, on which Pacemaker's tools can run.
         view: The parsed output of `crm_mon`.
         holders: Maps each resource to the node that has its floating IP. Empty if unknown.
+        refused_starts: The resources whose failure on this node the agent will clean up.
     """
     yield from _warn_on_error("Pacemaker", _check_cluster_options(cib, view))
     yield from _warn_on_error("Pacemaker ACLs", check_acls(cib))
@@ -278,13 +282,15 @@ def check_pacemaker(cib: Cib, view: ClusterView, holders: Mapping[str, str]) -> 
     for resource, placement in try_predict_placements(unbanned, holders).items():
         if resource in not_set_up:
             message = f"joined, but {resource} is not set up yet"
-            yield note(SETUP_CHECK, message, "Run: eip-agent setup")
+            yield failure(SETUP_CHECK, message, "Run: eip-agent setup")
             continue
         yield from _warn_on_error(
             f"Resource {resource}", check_resource(cib, resource, view.resources.failed_here)
         )
         yield from _warn_on_error(f"Resource {resource}", check_merge(cib, resource))
-        yield check_placement(resource, placement, cib.settings.node_name, view.membership.node_ids)
+        yield from _warn_on_error(f"Service of {resource}", check_service_resources(cib, resource))
+        node, cluster_nodes = cib.settings.node_name, view.membership.node_ids
+        yield check_placement(resource, placement, node, cluster_nodes, refused_starts)
     yield from _warn_on_error("Takeovers", check_takeovers(unbanned))
 
 

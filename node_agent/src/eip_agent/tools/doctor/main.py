@@ -32,6 +32,7 @@ from eip_agent.tools.doctor.findings import (
     get_worst_level,
     ok,
 )
+from eip_agent.tools.doctor.resource_checks import EXCLUDED_NODE_CHECK
 from eip_agent.tools.status import AgentUnavailableError, query_agent, sanitize
 
 _ANSI_COLORS = {"ok": "32", "note": "36", "warning": "33", "failure": "31"}
@@ -90,12 +91,13 @@ def run_checks(config_path: str, credentials: Credentials | None) -> list[Findin
         # malformed status, such as KeyError, to AgentUnavailableError.
         with query_agent("status", settings.socket) as agent_status:
             holders = _get_holders(agent_status)
+            refused_starts = list(agent_status.get("refused_starts", ()))
             findings += [
                 *node.check_agent(agent_status),
                 *node.check_agent_view(agent_status, view),
             ]
     except AgentUnavailableError as error:
-        agent_status, holders = {}, {}
+        agent_status, holders, refused_starts = {}, {}, []
         findings.append(node.diagnose_unavailable_agent(error))
     findings += _run_socket_check(settings.socket)
     unit_state = node.get_output("systemctl", "is-enabled", "eip-agent.service").strip()
@@ -104,7 +106,7 @@ def run_checks(config_path: str, credentials: Credentials | None) -> list[Findin
 
     # Like the agent, the remaining checks prefer Pacemaker's name for this node.
     settings = dataclasses.replace(settings, node_name=view.node_name or settings.node_name)
-    findings += _run_cluster_checks(settings, view, holders)
+    findings += _run_cluster_checks(settings, view, holders, refused_starts)
     findings += node.check_node_state(view)
     if is_config_valid:
         findings += aws.check_aws(settings, credentials, agent_status)
@@ -137,12 +139,12 @@ def _run_socket_check(path: str) -> list[Finding]:
 
 
 def _run_cluster_checks(
-    settings: Settings, view: ClusterView, holders: Mapping[str, str]
+    settings: Settings, view: ClusterView, holders: Mapping[str, str], refused_starts: list[str]
 ) -> list[Finding]:
     """Read the configuration of Corosync and Pacemaker, and check both.
 
     `view` is the parsed output of `crm_mon`. `holders` maps each resource to the name of the node
-    that has its floating IP.
+    that has its floating IP. The agent will clean up the failures of `refused_starts`.
     """
     no_quorum_policy = ""  # An empty value means that the policy is unknown.
     may_fence = True
@@ -156,7 +158,7 @@ def _run_cluster_checks(
             # an outvoted node, which is a node that has lost the quorum device's vote.
             constraint = cib.root.find(f".//rsc_location[@id='{OUTVOTED_CONSTRAINT}']")
             has_constraint = constraint is not None
-            pacemaker_findings = list(cluster.check_pacemaker(cib, view, holders))
+            pacemaker_findings = list(cluster.check_pacemaker(cib, view, holders, refused_starts))
         except (system.CommandError, OSError) as error:
             message = f"cannot read the CIB: {error}"
             remediation = "Run the doctor as root while Pacemaker is running."
@@ -200,10 +202,13 @@ def format_report(findings: list[Finding], *, verbose: bool, use_color: bool) ->
 
 def _format_summary(findings: list[Finding]) -> str:
     counts = Counter(finding.level for finding in findings)
-    if counts["failure"]:
-        conclusion = "This node is not ready for a failover."
-    elif any(finding.check == cluster.SETUP_CHECK for finding in findings):
+    failed_checks = {finding.check for finding in findings if finding.level == "failure"}
+    if failed_checks == {cluster.SETUP_CHECK}:
         conclusion = "This node has joined, but the cluster is not set up yet."
+    elif failed_checks:
+        conclusion = "This node is not ready for a failover."
+    elif any(finding.check == EXCLUDED_NODE_CHECK for finding in findings):
+        conclusion = "Pacemaker's configuration excludes this node, but another node can take over."
     elif counts["warning"]:
         conclusion = "This node is set up for a failover, but review the warnings."
     else:

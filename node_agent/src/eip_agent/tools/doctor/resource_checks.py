@@ -64,6 +64,10 @@ _MAX_MONITOR_INTERVAL_SECONDS = 60.0
 # The spellings of true that Pacemaker accepts.
 TRUE_VALUES = ("true", "yes", "on", "1", "y")
 
+EXCLUDED_NODE_CHECK = "Excluded node"
+# The reasons that the configuration causes: a ban, or a missing location in an opt-in cluster.
+_EXCLUSION_CODES = (ReasonCode.BANNED_BY_CONSTRAINT, ReasonCode.LEFT_STOPPED)
+
 _ALERT_CHECK = "Pacemaker alert"
 _REQUIRED_ALERT_KINDS = ("nodes", "resources")
 _DEFAULT_SOCKET = Settings.socket
@@ -85,7 +89,11 @@ def try_predict_placements(cib: Cib, holders: Mapping[str, str]) -> dict[str, Pl
 
 
 def check_placement(  # noqa: PLR0911 - one return per outcome
-    resource: str, placement: Placement, node: str, cluster_nodes: Collection[str]
+    resource: str,
+    placement: Placement,
+    node: str,
+    cluster_nodes: Collection[str],
+    refused_starts: Collection[str] = (),
 ) -> Finding:
     """Check that this node could run a resource, and that a failover would have a target.
 
@@ -97,6 +105,7 @@ def check_placement(  # noqa: PLR0911 - one return per outcome
             that is unknown.
         node: This node's name.
         cluster_nodes: The names of all nodes except Pacemaker Remote nodes. Empty if unknown.
+        refused_starts: The resources whose failure on this node the agent will clean up.
     """
     check = f"Failover of {resource}"
     reason = placement.reason
@@ -104,10 +113,16 @@ def check_placement(  # noqa: PLR0911 - one return per outcome
     find_cause_remediation = (
         f"Check the constraints and failures. Run: crm_resource --why --resource {resource}"
     )
+    has_failed = placement.reason_code is ReasonCode.RESOURCE_FAILED
+    if has_failed and placement.reason_subject in refused_starts:
+        message = f"{node} was refused the IP, and tries again as soon as the arbiter allows it"
+        return warning(check, message, "On your workstation, run: eip-arbiter doctor")
     if placement.could_run is False:
-        return failure(
-            check, f"{node} cannot take over {resource}: {reason}", find_cause_remediation
-        )
+        message = f"{node} cannot take over {resource}: {reason}"
+        # A node that only provides quorum is excluded on purpose.
+        if placement.reason_code in _EXCLUSION_CODES and target != node and target in cluster_nodes:
+            return note(EXCLUDED_NODE_CHECK, f"{message}; the failover target is {target}")
+        return failure(check, message, find_cause_remediation)
     if placement.could_run is None:
         message = f"cannot determine whether {node} could take over {resource}: {reason}"
         if placement.reason_code is ReasonCode.CLUSTER_TOO_LARGE:

@@ -41,22 +41,29 @@ _DEFAULT_RESOURCE_IDS = ("eip", "vip")
 _RESOURCE_TAGS = ("primitive", "group", "clone", "master", "bundle")
 
 
-def detect_service(config: Configuration) -> str:
-    """Return the ID of the service, which is the resource that needs the floating IPs.
+def list_service_candidates(config: Configuration) -> list[str]:
+    """Return the IDs of the top-level primitives, groups and promotable clones.
 
-    The candidates are the top-level primitives, groups and promotable clones. Fencing devices
-    and the floating IPs' own resources do not count. Without a candidate, return `NO_SERVICE`.
-
-    Raises:
-        SetupError: Several resources could be the service.
+    Fencing devices and the floating IPs' own resources do not count.
     """
     excluded = {*config.resources, *map(get_local_id, config.resources)}
-    candidates = [
+    return [
         resource.get("id", "")
         for resource in config.resolve_all("resources/*")
         if resource.get("class") != "stonith" and resource.get("id") not in excluded
         if resource.tag in ("primitive", "group") or is_promotable(resource)
     ]
+
+
+def detect_service(config: Configuration) -> str:
+    """Return the ID of the service, which is the resource that needs the floating IPs.
+
+    Without a candidate, return `NO_SERVICE`.
+
+    Raises:
+        SetupError: Several resources could be the service.
+    """
+    candidates = list_service_candidates(config)
     if len(candidates) > 1:
         raise SetupError(
             f"Several resources could need the floating IP: {', '.join(candidates)}.\n"

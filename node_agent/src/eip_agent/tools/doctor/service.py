@@ -1,0 +1,39 @@
+"""The check that names a floating IP's service, or finds a service that is not tied to the IP."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from eip_agent.pacemaker.cib import Cib
+from eip_agent.pacemaker.service_graph import ServiceGraph
+from eip_agent.tools.doctor.findings import Finding, note, ok, warning
+from eip_agent.tools.setup.add_resources import list_service_candidates
+from eip_agent.tools.setup.configuration import Configuration
+from eip_agent.tools.setup.resource_xml import ARBITER_AGENT
+
+_IP_AGENTS = (ARBITER_AGENT, "IPaddr2", "awsvip")
+"""The resource agents that only provide an IP address, and so serve no clients."""
+
+
+def check_service_resources(cib: Cib, ip: str) -> Iterator[Finding]:
+    """Name the service of the resource `ip`. If it has none, look for one as setup does."""
+    check, graph = f"Service of {ip}", ServiceGraph(cib.root, cib.status)
+    config = Configuration(cib.root, cib.settings.resources, addresses={}, cluster_shell="pcs")
+    if not config.exists(ip):
+        return  # `check_resource` reports that.
+    parts = graph.find_service(ip)
+    if any(config.get_type(name) not in _IP_AGENTS for name in parts):
+        yield ok(check, f"the service consists of {', '.join(parts)}")
+        return
+    tied = {part for name in config.resources for part in graph.find_service(name)}
+    untied = [
+        name for name in list_service_candidates(config) if tied.isdisjoint(graph.expand(name))
+    ]
+    if not untied:
+        yield note(check, f"{ip} has no service in Pacemaker, so only the IP is checked and moved")
+        return
+    message = f"no service is tied to {ip}, so {', '.join(untied)} can run on a node without the IP"
+    name = untied[0] if len(untied) == 1 else "RESOURCE"
+    # Setup does not change the constraints of a resource that it has converted.
+    step = f"run: eip-agent setup --with {name}" if config.is_new(ip) else "colocate the two."
+    yield warning(check, message, f"If {name} needs the IP, move both to one node. Then {step}")
