@@ -326,7 +326,8 @@ def get_placement(snapshot: NodeState, resource: str) -> Placement:
     if code in (ReasonCode.RESOURCE_MISSING, ReasonCode.RESOURCE_DISABLED):
         is_confirmed = observed and observed.code is code and not snapshot.services.error
         return placement if is_confirmed else Placement()
-    return Placement() if code is ReasonCode.NODE_STANDBY and state == "online" else placement
+    modes = ReasonCode.NODE_STANDBY, ReasonCode.NODE_MAINTENANCE, ReasonCode.MAINTENANCE_MODE
+    return Placement() if code in modes and state == "online" else placement
 
 
 def extract_significant_fields(report: NodeReport) -> tuple[object, ...]:

@@ -6,6 +6,7 @@ instance metadata lag and the reconciler's interval.
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import shlex
@@ -163,18 +164,23 @@ class Migration:
         """Return the moves of floating IPs so far, without their initial assignments."""
         return [change for change in list_ip_changes(self.env) if change.from_interface]
 
-    def wait_until_healthy(self) -> None:
-        """Wait until the doctor checks of the arbiter and of each node pass."""
+    def wait_until_healthy(self, *, is_set_up: bool = True) -> None:
+        """Wait until all doctor checks pass. Before setup, exactly the check for that must fail."""
         aws, cluster = self.env.aws, self.env.cluster
+        expected = set() if is_set_up else {"setup"}
+
+        def is_node_healthy(node: str) -> bool:
+            result = cluster.run(node, ["eip-agent", "doctor", "--json"], check=False, seconds=180)
+            findings = json.loads(result.stdout)["findings"]
+            failed = {f["check"].lower() for f in findings if f["level"] in ("warning", "failure")}
+            return (result.returncode, failed) == (0 if is_set_up else 1, expected)
 
         def is_healthy() -> bool:
             response = aws.invoke("Api", {"action": "doctor", "cluster": "web"}).result
-            exit_codes = (
-                self.run_command(node, "eip-agent", "doctor")[0] for node in cluster.nodes
-            )
-            return (
-                isinstance(response, dict) and response["outcome"] == "ok" and not any(exit_codes)
-            )
+            if not isinstance(response, dict) or "checks" not in response:
+                return False
+            failed = {check["check"] for check in response["checks"] if not check["ok"]}
+            return failed == expected and all(map(is_node_healthy, cluster.nodes))
 
         cluster.wait_until(is_healthy, "all doctor checks pass", 90)
 

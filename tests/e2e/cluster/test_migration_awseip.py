@@ -67,7 +67,7 @@ def test_interrupted_migration_causes_no_move_or_restart(
     migration: Migration,
 ) -> None:
     wait_until_followed(migration, "eip")
-    migration.wait_until_healthy()
+    migration.wait_until_healthy(is_set_up=False)
     output = migration.run_documented_setup(SETUP_BLOCK, interrupt=True)
     diagnosis = migration.env.aws.invoke("Api", {"action": "doctor", "cluster": "web"}).result
     assert (diagnosis["outcome"], diagnosis["problems"]) == ("ok", []), diagnosis["message"]

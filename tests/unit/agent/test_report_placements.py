@@ -53,8 +53,11 @@ def test_reason_that_suppresses_an_alert_is_observed_and_not_predicted(code: Rea
     assert build_entry(**observed, **predicted, services__error="KeyError") == STOPPED
 
 
-def test_prediction_for_standby_mode_is_omitted_once_the_node_is_online() -> None:
-    placement = Placement(False, reason_code=ReasonCode.NODE_STANDBY)
+@pytest.mark.parametrize(
+    "code", [ReasonCode.NODE_STANDBY, ReasonCode.NODE_MAINTENANCE, ReasonCode.MAINTENANCE_MODE]
+)
+def test_prediction_for_a_mode_is_omitted_once_the_node_is_online(code: ReasonCode) -> None:
+    placement = Placement(False, reason_code=code)
     assert build_entry(forecast__placements={"eip": placement}) == STOPPED
 
 

@@ -7,12 +7,14 @@ from typing import Any
 
 import pytest
 from eip_arbiter.api.queries import format_summary
+from eip_arbiter.aws.codec import encode_state_for_nodes
 from eip_arbiter.decision.models import HOUR_MS, Node
 from eip_arbiter.health.models import CheckResult
 from eip_arbiter.reconciler.alerts import update_alerts
 from eip_contract.report import ReasonCode
+from eip_contract.state import read_plain_status
 
-from tests.support.builders import NOW
+from tests.support.builders import N2, NOW, snapshot
 from tests.unit.health.test_problems import PAUSED, assess, list_root_causes, n1, n2
 
 MISSING: dict[str, Any] = {
@@ -65,3 +67,19 @@ def test_unrecorded_failover_by_the_old_agent_is_not_an_outage() -> None:
 def test_prediction_from_the_maintenance_mode_of_setup_is_not_an_outage() -> None:
     active = n1(could_run=False, reason_code=ReasonCode.MAINTENANCE_MODE)
     assert assess(active, n2()).addresses[0].outage is None
+
+
+@pytest.mark.parametrize(
+    ("report", "must_wait"),
+    [
+        ({}, False),
+        (MISSING, True),
+        ({"could_run": None, "next_node": None}, True),
+        ({"could_run": None, "reason_code": ReasonCode.CLUSTER_TOO_LARGE}, False),
+    ],
+)
+def test_setup_waits_until_each_node_has_a_new_prediction(
+    report: dict[str, Any], *, must_wait: bool
+) -> None:
+    status = read_plain_status(encode_state_for_nodes(snapshot(n1(), n2(**report))))
+    assert status.node(N2).predates_setup is must_wait

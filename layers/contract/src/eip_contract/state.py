@@ -63,6 +63,8 @@ DELAY = "l"
 """How long the report took to reach the arbiter, in milliseconds."""
 NODE_NAME, BALLOT, RECEIVED_AT = "n", "b", "t"
 EXTERNALLY_MANAGED, PACEMAKER_STATE, REASON_CODES = "fo", "p", "rc"
+RESOURCE_DETAILS = "c"
+"""By resource, a list of the optional fields of `ResourceState`, starting with `could_run`."""
 _SETUP_CODES = {ReasonCode.RESOURCE_MISSING.value, ReasonCode.MAINTENANCE_MODE.value}
 """The reason codes that a node reports before and during `eip-agent setup`."""
 
@@ -171,7 +173,8 @@ class NodeStatus(NamedTuple):
         tag_errors: A message that lists the instance's invalid tags, if any.
         nofailover: The instance is tagged so that automatic failover skips it.
         source_dest_check_off: EC2's source/destination check is off, as an overlay IP requires.
-        predates_setup: The report shows another resource agent, no resource or maintenance mode.
+        predates_setup: The report shows another resource agent, no resource or maintenance mode,
+            or it has no failover prediction yet.
     """
 
     name: str = ""
@@ -349,9 +352,7 @@ def read_plain_status(item: Mapping[str, Any]) -> ClusterStatus:
             last_report=_read_report_number(record),
             is_late=record.get(DELAY, 0) > MAX_DELAY_MS,
             is_voter=BALLOT in record and bool(addresses) and record[RECEIVED_AT] >= votes_from_ms,
-            predates_setup=bool(record.get(EXTERNALLY_MANAGED))
-            or record.get(PACEMAKER_STATE) == "maintenance"
-            or not _SETUP_CODES.isdisjoint(record.get(REASON_CODES, {}).values()),
+            predates_setup=_predates_setup(record),
         )
     tombstones = item.get(TOMBSTONES, {})
     return ClusterStatus(
@@ -392,6 +393,20 @@ def _read_address(resource: str, record: Mapping[str, Any]) -> AddressStatus:
             instance_id: Reply(_require_str(reason), *map(_require_int, numbers[:3]))
             for instance_id, (reason, *numbers) in record.get(REPLIES, {}).items()
         },
+    )
+
+
+def _predates_setup(report: Mapping[str, Any]) -> bool:
+    """Return `NodeStatus.predates_setup` for a report's record."""
+    state, codes = report.get(PACEMAKER_STATE), report.get(REASON_CODES, {}).values()
+    details = report.get(RESOURCE_DETAILS, {}).values()
+    # An agent withdraws a prediction that setup has made obsolete, before it has a new prediction.
+    has_prediction = codes or any(fields and fields[0] is not None for fields in details)
+    return (
+        bool(report.get(EXTERNALLY_MANAGED))
+        or state == "maintenance"
+        or (state == "online" and not has_prediction)
+        or not _SETUP_CODES.isdisjoint(codes)
     )
 
 

@@ -265,6 +265,7 @@ def _find_cluster_problems(response: Mapping[str, Any]) -> Iterator[str]:
         duration = _format_duration_suffix(response, "pacemaker")
         yield f"this node's Pacemaker state is {state}{duration}, so it cannot take over"
     yield from _find_resource_problems(response)
+    yield from _find_failover_obstacles(response)
     for check in report["health"]["failing"]:
         yield f"this node is unhealthy{_format_duration_suffix(response, 'health')}: {check}"
     if state == "online" and not report["pacemaker"]["quorate"]:
@@ -275,9 +276,8 @@ def _find_cluster_problems(response: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _find_resource_problems(response: Mapping[str, Any]) -> Iterator[str]:
-    """Yield a message for each faulty resource, then for each resource that could not fail over."""
-    resources = response["report"]["resources"]
-    for name, resource in resources.items():
+    """Yield a message for each faulty resource."""
+    for name, resource in response["report"]["resources"].items():
         if duplicate := resource.get("duplicate"):
             nodes = ", ".join(duplicate["nodes"])
             fact = f"{duplicate['resource']} is active on multiple nodes ({nodes})"
@@ -293,7 +293,11 @@ def _find_resource_problems(response: Mapping[str, Any]) -> Iterator[str]:
         elif missing:
             fact = f"{missing['resource']} is {missing['state']}"
             yield f"the service of {name} is incomplete here: {fact}. Run: crm_resource --why"
-    for name, resource in resources.items():
+
+
+def _find_failover_obstacles(response: Mapping[str, Any]) -> Iterator[str]:
+    """Yield a message for each resource that could not fail over."""
+    for name, resource in response["report"]["resources"].items():
         reason = resource.get("reason", "")
         has_failed = resource.get("reason_code") == ReasonCode.RESOURCE_FAILED.value
         if has_failed and resource.get("reason_subject") in response["refused_starts"]:

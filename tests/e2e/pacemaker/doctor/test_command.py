@@ -90,6 +90,7 @@ def test_open_cluster_problems_are_the_first_notes(node: FakeNode) -> None:
     )
     alerts = {
         "open": AlertState(down),
+        "seen locally": AlertState(Problem("web", "", "maintenance", "warning", "Maintenance.")),
         "cleared": AlertState(
             Problem("web", "", "paused", "info", "It is paused."), cleared_at_ms=1
         ),

@@ -69,7 +69,7 @@ HAS_OUTAGE = "ou"
 """The key of `ClusterState.has_outage`, which is written without incrementing the version."""
 RESOURCE_STATES = "k"
 """In a report's record, the key of the required `ResourceState` fields, by resource name."""
-RESOURCE_DETAILS = "c"
+RESOURCE_DETAILS = key.RESOURCE_DETAILS
 """In a report's record, the key of the optional `ResourceState` fields, by resource name."""
 REASON_CODES = key.REASON_CODES
 """In a report's record, the key of `ResourceState.reason_code`, by resource name."""

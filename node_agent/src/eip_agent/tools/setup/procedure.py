@@ -205,11 +205,19 @@ class Setup:
         """Wait until the arbiter knows of a completed setup. A timeout does not fail the setup."""
         if not (self._is_leaving or self._arguments.quorum_device or plan.remaining_nodes):
             with contextlib.suppress(CommandError):
-                retry(self._check_setup_reported, _REPORT_TIMEOUT_SECONDS)
+                retry(
+                    partial(self._check_setup_reported, time.monotonic() if plan.commands else 0),
+                    _REPORT_TIMEOUT_SECONDS,
+                )
 
-    def _check_setup_reported(self) -> None:
-        """Raise `CommandError` while `eip-arbiter doctor` would still see the old configuration."""
-        if self._query_agent_status().get("predates_setup"):
+    def _check_setup_reported(self, changed_at: float) -> None:
+        """Raise `CommandError` while `eip-arbiter doctor` would still see the old configuration.
+
+        `changed_at` is the monotonic time of the last change. An older status proves nothing.
+        """
+        status = self._query_agent_status()
+        read_at = time.monotonic() - (status.get("status_age_seconds") or 0)
+        if read_at < changed_at or status.get("predates_setup"):
             raise CommandError("Not every node has reported the new configuration yet.")
 
     def _plan_node_cleanup(self, *, is_agent_running: bool) -> list[Command]:
