@@ -12,6 +12,7 @@ from eip_arbiter.decision.models import FailoverRequest, HistoryEntry, HistoryFa
 from eip_arbiter.health.checker import ClusterRecord, HealthChecker
 from eip_arbiter.health.models import CheckResult, ProbeResult, Timeline
 from eip_contract.report import ReasonCode
+from eip_contract.service import ServiceInstance, ServiceStatus
 
 from tests.support.builders import (
     N1,
@@ -220,7 +221,9 @@ def build_fleet_after_failover() -> FakeFleet:
             "", "pause",
         ),
     )  # fmt: skip
-    nodes = (standby_node(1, for_ms=29 * MINUTE_MS), active_node(2, for_ms=NOW - at_ms - 230))
+    service = ServiceStatus((ServiceInstance("n2"),), ("eip", "nginx"))
+    active = active_node(2, for_ms=NOW - at_ms - 230, service=service)
+    nodes = (standby_node(1, for_ms=29 * MINUTE_MS), active)
     at = {
         "holder": N2,
         "term": 8,

@@ -142,9 +142,12 @@ def list_clusters(context: Context, /, watch: bool, **filters: Any) -> ExitCode:
 @cli.command()
 @options.cluster_argument
 @_watch_option
+@click.option(
+    "-v", "--verbose", is_flag=True, help="Also show instance IDs, versions, terms and rule IDs."
+)
 @global_options_and_context
-def status(context: Context, cluster: str | None, watch: bool) -> ExitCode:
-    """Show the problems, addresses and nodes of a cluster.
+def status(context: Context, cluster: str | None, watch: bool, verbose: bool) -> ExitCode:
+    """Show a cluster's problems and where its service runs.
 
     \b
     Example:
@@ -155,7 +158,7 @@ def status(context: Context, cluster: str | None, watch: bool) -> ExitCode:
     def query() -> tuple[Json, RenderableType, ExitCode]:
         response = context.control_plane.send("status", cluster=cluster)
         exit_code = ExitCode.OK if response["state"] in _OK_STATES else ExitCode.PROBLEMS
-        return response, output.render_status(response), exit_code
+        return response, output.render_status(response, verbose=verbose), exit_code
 
     return _print_query(context, query, watch=watch)
 

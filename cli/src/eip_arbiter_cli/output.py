@@ -42,7 +42,7 @@ _PIPED_WIDTH_COLUMNS = 1_000
 """The output width for a pipe or file. Each row stays on one line, so `grep` prints all of it."""
 _EXPLAINED_PROBLEMS = 3
 """How many problems `list` shows with their details. More would not fit on a small screen."""
-_NO_WRAP_COLUMNS = frozenset({"ADDRESS", "ACTIVE", "NODE", "INSTANCE"})
+_NO_WRAP_COLUMNS = frozenset({"ADDRESS", "ACTIVE", "NODE"})
 """Columns that never wrap in a narrow terminal, because users copy their values into commands."""
 
 
@@ -99,22 +99,25 @@ def render_clusters(response: Json, *, all_problems: bool = False) -> Renderable
     return Group(table, Text(), *lines[::-1], *_render_problems(worst[::-1]), *footer)
 
 
-def render_status(response: Json) -> RenderableType:
-    """Render a `status` response: the problems, the addresses, the nodes and the timeline."""
-    addresses = _create_table("ADDRESS", "ACTIVE", "SINCE", "FAILOVER")
-    for address in response["addresses"]:
-        addresses.add_row(*_format_address_row(address))
-    # One table with all of these columns would not fit in 80 characters.
-    nodes = _create_table("NODE", "INSTANCE", "ROLE", "ZONE", "AGENT")
-    reports = _create_table("NODE", "PACEMAKER", "REPORT", "MEMBERS", "RESOURCES")
+def render_status(response: Json, *, verbose: bool = False) -> RenderableType:
+    """Render a `status` response: the problems, a table of the nodes, and the timeline.
+
+    `verbose` adds a line of details for each node and for each address.
+    """
+    table = _create_table("NODE", "ZONE", "ROLE", "ADDRESS", "SERVICE", "REPORT")
     for node in response["nodes"]:
-        fields = ("node", "instance", "role", "zone", "agent_version")
-        nodes.add_row(*(node.get(field) or "-" for field in fields))
-        reports.add_row(*_format_node_row(node))
+        table.add_row(*_format_node_row(node, response["addresses"]))
+    details = [
+        _describe_address(address, verbose=verbose)
+        for address in response["addresses"]
+        # The table cannot show an address that is not settled on a node.
+        if verbose or not address["active_node"] or address["phase"] == "moving"
+    ]
+    details += map(_describe_node, response["nodes"]) if verbose else ()
     problems = _render_problems(response["problems"], "status")
     summary = problems or [Text(f"{response['message']}\n", style=SEVERITY_STYLES[None])]
-    timeline = _render_timeline(response["timeline"])
-    return Group(*summary, addresses, Text(), nodes, Text(), reports, Text(), timeline)
+    footer = Text("".join(f"\n{line}" for line in details) + "\n") if details else Text()
+    return Group(*summary, table, footer, _render_timeline(response["timeline"]))
 
 
 def _render_timeline(periods: Sequence[Json]) -> Text:
@@ -213,26 +216,40 @@ def _format_address_row(address: Json) -> list[str]:
     return [format_address(address), active_node, since, address.get("failover", "unknown")]
 
 
-def _format_node_row(node: Json) -> list[str]:
-    """Return the cells for the columns NODE, PACEMAKER, REPORT, MEMBERS and RESOURCES.
-
-    MEMBERS lists the cluster members that the node can reach. If the node has stopped reporting,
-    its last report might be outdated. In that case, the Pacemaker and resource states are marked as
-    unknown, and MEMBERS is empty.
-    """
-    if node["report"] is None:
-        return [node["node"], "-", "never", "-", "-"]
-    is_silent = node.get("silent")
-    prefix = "unknown, last " if is_silent else ""
-    # Suspects are members that the node has recently failed to reach.
-    reachable = [] if is_silent else sorted(set(node["members"]) - set(node["suspects"]))
+def _format_node_row(node: Json, addresses: Sequence[Json]) -> list[str]:
+    """Return the cells for the columns NODE, ZONE, ROLE, ADDRESS, SERVICE and REPORT."""
+    # A 0.3.0 stack sends neither `addresses` nor `service` for a node.
+    assigned = [ip["address"] for ip in addresses if ip["active_instance"] == node["instance"]]
     return [
         node["node"],
-        f"{prefix}{node['pacemaker']}" + ("" if node["quorate"] else ", no quorum"),
-        f"{_format_duration(node['report_age_ms'] / 1000)} ago",
-        ", ".join(reachable) or "-",
-        "; ".join(f"{name} {prefix}{state}" for name, state in node["resources"].items()) or "-",
+        node["zone"] or "-",
+        node["role"],
+        "\n".join(node.get("addresses", assigned)) or "-",
+        node.get("service", "-"),
+        f"{_format_duration(node['report_age_ms'] / 1000)} ago" if node["report"] else "never",
     ]
+
+
+def _describe_address(address: Json, *, verbose: bool) -> str:
+    """Return the node that an address is assigned to. `verbose` adds the term and the rule ID."""
+    verb = "is being moved to" if address["phase"] == "moving" else "is assigned to"
+    text = f"{format_address(address)} {verb} {address['active_node'] or 'no node'}"
+    grant = f"term {address['term']}, rule {address['granted_by'] or 'none'}"
+    return f"{text} ({grant}). Failover: {address['failover']}." if verbose else f"{text}."
+
+
+def _describe_node(node: Json) -> str:
+    """Return a node's instance ID, its agent's version and its view of the cluster."""
+    name = f"{node['node']} ({node['instance']})"
+    if node["report"] is None:
+        return f"{name}: no report."
+    text = f"{name}: agent {node['agent_version'] or 'unknown'}, Pacemaker"
+    if node["silent"]:
+        return f"{text} unknown, last {node['pacemaker']}."
+    # Suspects are members that the node has recently failed to reach.
+    members = ", ".join(sorted(set(node["members"]) - set(node["suspects"]))) or "none"
+    quorum = "quorate" if node["quorate"] else "no quorum"
+    return f"{text} {node['pacemaker']}, {quorum}, members: {members}."
 
 
 def format_address(address: Json) -> str:

@@ -11,7 +11,8 @@ from typing import Any
 import pytest
 from eip_arbiter_cli import output
 from eip_arbiter_cli.options import Context
-from eip_contract.report import ReasonCode
+from eip_contract.report import ReasonCode, ResourceState
+from eip_contract.service import ServiceInstance, ServiceStatus
 
 from tests.support.cli_fixtures import Run
 from tests.support.cluster_driver import Cluster
@@ -92,12 +93,35 @@ class TestQueries:
     ) -> None:
         response = web.call_api("status")
         response["nodes"][0]["silent"] = True
-        output.print_view(output.render_status(response))
+        output.print_view(output.render_status(response, verbose=True))
         _, n1, n2 = capsys.readouterr().out.split("\n\n")[-2].splitlines()
         assert "unknown, last online" in n1
-        assert "eip unknown, last started" in n1
         assert "n1, n2" not in n1, "the current membership of a silent node is unknown"
-        assert "eip stopped" in n2
+        assert "n1, n2" in n2
+
+    def test_status_has_one_table_with_the_service_of_each_node(
+        self, run: Run, web: Cluster
+    ) -> None:
+        service = ServiceStatus((ServiceInstance("n1"),), ("eip", "nginx"))
+        resources = {"eip": ResourceState("started", 0, could_run=True, service=service)}
+        web.send(web.runs("n1", resources=resources, next_report_within_ms=60_000))
+        _, table, _ = run("status", web.id).out.split("\n\n")
+        assert [re.split(r"  +", row)[2:5] for row in table.splitlines()] == [
+            ["ROLE", "ADDRESS", "SERVICE"],
+            ["active", web.public_ip, "running: nginx, eip"],
+            ["standby", "-", "stopped"],
+        ]
+        assert "term 1, rule R050" in run("status", web.id, "--verbose").out
+
+    @pytest.mark.parametrize("names", [("eip",), ("eip", "nginx")])
+    def test_doctor_accepts_an_ip_without_a_service_and_names_the_next_check(
+        self, run: Run, web: Cluster, names: tuple[str, ...]
+    ) -> None:
+        service = ServiceStatus((ServiceInstance("n1"),), names)
+        resources = {"eip": ResourceState("started", 0, could_run=True, service=service)}
+        web.send(web.runs("n1", resources=resources, next_report_within_ms=60_000))
+        result = run("doctor", web.id)
+        assert (result.status, "sudo eip-agent doctor" in result.out) == (0, "nginx" not in names)
 
     def test_narrow_terminal_does_not_wrap_names_addresses_or_urls(
         self, run: Run, web: Cluster, shell: pytest.MonkeyPatch
@@ -105,11 +129,7 @@ class TestQueries:
         shell.setattr("sys.stdout.isatty", lambda: True)
         shell.setenv("COLUMNS", "60")
         lines = run("status", web.id).out.splitlines()
-        assert any(f"{web.public_ip} (eip)  n1" in line for line in lines), lines
-        for node in ("n1", "n2"):
-            assert any(line.startswith(f"{node}    {web.instance(node)}  ") for line in lines), (
-                lines
-            )
+        assert any(line.startswith("n1 ") and web.public_ip in line for line in lines), lines
         assert len(run("dashboard").out.splitlines()) == 1, "a wrapped URL would not work"
 
     def test_json_option_prints_the_api_response(self, run: Run, web: Cluster) -> None:

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+from eip_agent.tools.doctor.node import check_serving
 from eip_agent.tools.status import format_status, list_problems
+from eip_contract.service import SERVICE_STATES, ServiceInstance, ServiceStatus
 
 NOW = 1_795_352_400_000
 
@@ -48,6 +51,7 @@ def test_status_lists_problems_before_the_other_sections() -> None:
         "agent        version 1.0",
         "problems     this node cannot reach n2 (for 4 s)",
         "             a start of eip was refused; the agent will clean up the failure",
+        "service      unknown: the service of eip",
         "cluster      Pacemaker online, quorate (two_node), members: n1",
         "             eip: starting",
         "             public IPs on this node: none",
@@ -150,3 +154,18 @@ def test_status_of_an_outdated_agent_only_asks_for_a_restart() -> None:
     version, problem = format_status(response, NOW).splitlines()
     assert version == "agent        version 1.0"
     assert problem.endswith("Run: systemctl restart eip-agent")
+
+
+@pytest.mark.parametrize("state", SERVICE_STATES)
+def test_status_and_doctor_accept_only_a_running_service_on_the_active_node(state: str) -> None:
+    response = build_response(refused_starts=[])
+    service = ServiceStatus((ServiceInstance("n2", state, "nginx"),)).to_detail()
+    response["report"] |= {
+        "suspects": [],
+        "resources": {"eip": {"state": "stopped", "service": service}},
+    }
+    assert not list_problems(response), "a node outside the partition cannot be observed"
+    response["report"]["pacemaker"]["members"] = ["n1", "n2"]
+    assert f"service      {state} on n2: nginx" in format_status(response, NOW)
+    expected = int(state != "running")
+    assert len(list_problems(response)) == len(list(check_serving(response))) == expected

@@ -457,3 +457,27 @@ def test_only_buttons_that_move_the_service_warn_about_the_promotion_order(
     assert any("target" in request for request, _ in buttons)
     for request, prompt in buttons:
         assert ("eip-agent setup" in prompt) == ("target" in request)
+
+
+def test_overview_names_a_zone_only_if_several_of_its_nodes_are_unreachable() -> None:
+    failed = [build_cluster(name, active_node(), standby_node(ago_ms=90_000)) for name in "ab"]
+    fleet = build_fleet(*failed, *build_healthy_clusters(1))
+    assert "2 of 3 nodes in eu-central-1b are unreachable" in text(page(fleet))
+    assert "nodes in eu-central" not in text(PAGES["the fleet"])
+
+
+def test_healthy_page_names_the_service_and_offers_a_silence() -> None:
+    widget = PAGES["one cluster"]
+    assert "nginx and eip run on n2" in text(widget)
+    assert "Service: serving" in text(widget)
+    assert "R070" not in text(widget)
+    request, _ = actions(widget)["Silence for 2 hours"]
+    assert (request["action"], request["minutes"], "problem" in request) == ("silence", 120, False)
+
+
+def test_service_of_nodes_that_stopped_reporting_is_unknown() -> None:
+    cluster = build_cluster("web", active_node(ago_ms=200_000), standby_node(ago_ms=200_000))
+    content = text(page(build_fleet(cluster)))
+    assert content.startswith("web DOWN (unconfirmed) ")
+    assert "Service: unknown" in content
+    assert "running:" not in content

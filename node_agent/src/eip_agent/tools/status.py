@@ -24,6 +24,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from eip_contract.report import ReasonCode
+from eip_contract.service import RUNNING, ServiceInstance, ServiceStatus
 from eip_contract.state import SETTLED
 from eip_contract.validation import MAX_COUNTER, PARSE_ERRORS, parse_json_object
 
@@ -152,6 +153,7 @@ def format_status(response: Mapping[str, Any], now_epoch_ms: float) -> str:
     }
     if not is_outdated(response):
         if response["report"]:
+            sections["service"] = _format_services(response["report"])
             sections["cluster"] = _format_cluster_view(response["report"])
             sections["last sent"] = _format_last_sent(response, now_epoch_ms)
         sections["arbiter"] = _format_arbiter_state(response)
@@ -160,6 +162,43 @@ def format_status(response: Mapping[str, Any], now_epoch_ms: float) -> str:
         lines.append(label.ljust(_LABEL_WIDTH) + first_line)
         lines += [" " * _LABEL_WIDTH + line for line in other_lines]
     return "\n".join(map(sanitize, lines))
+
+
+def _format_services(report: Mapping[str, Any]) -> list[str]:
+    """Return a line for each node on which an IP's service is active, in this partition."""
+    lines = []
+    for name, resource in report["resources"].items():
+        service = resource.get("service")
+        if not service or not service["instances"]:
+            state = "stopped in this partition" if service else "unknown"
+            lines.append(f"{state}: the service of {name}")
+            continue
+        # Only a node that runs the IP's resource lists the service's resources.
+        names = ", ".join(service["resources"]) or f"the service of {name}"
+        for each in service["instances"]:
+            lines.append(f"{each['state']} on {each['node']}: {each['resource'] or names}")
+    return lines or ["none"]
+
+
+def find_service_problems(response: Mapping[str, Any]) -> Iterator[str]:
+    """Yield a message for each IP whose service is not seen running on the IP's active node.
+
+    This uses the same observations as the arbiter. An active node outside this node's partition is
+    skipped, because its service cannot be observed from here.
+    """
+    report = response.get("report") or {}
+    for name, resource in report.get("resources", {}).items():
+        instance_id = response.get("addresses", {}).get(name, {}).get("active_node")
+        node = response.get("node_names", {}).get(instance_id)
+        if not (service := resource.get("service")):
+            if resource.get("missing_service"):
+                yield f"it is unknown whether the service of {name} is running here"
+        elif node in report["pacemaker"]["members"]:
+            instances = tuple(ServiceInstance(**each) for each in service["instances"])
+            status = ServiceStatus(instances, is_disabled=service["is_disabled"])
+            if (instance := status.get_instance(node, name)).state != RUNNING:
+                subject = instance.resource or "the service"
+                yield f"{node} has the IP of {name}, but {subject} is {instance.state} there"
 
 
 def _format_cluster_view(report: Mapping[str, Any]) -> list[str]:
@@ -265,6 +304,7 @@ def _find_cluster_problems(response: Mapping[str, Any]) -> Iterator[str]:
         duration = _format_duration_suffix(response, "pacemaker")
         yield f"this node's Pacemaker state is {state}{duration}, so it cannot take over"
     yield from _find_resource_problems(response)
+    yield from (f"{problem}. Run: crm_mon -1" for problem in find_service_problems(response))
     yield from _find_failover_obstacles(response)
     for check in report["health"]["failing"]:
         yield f"this node is unhealthy{_format_duration_suffix(response, 'health')}: {check}"
@@ -288,11 +328,6 @@ def _find_resource_problems(response: Mapping[str, Any]) -> Iterator[str]:
         if resource["state"] == "failed":
             duration = _format_duration_suffix(response, f"resource {name}")
             yield f"{name} has failed on this node{duration}"
-        if (missing := resource.get("missing_service")) and missing["state"] == "unknown":
-            yield f"it is unknown whether the service of {name} is running here"
-        elif missing:
-            fact = f"{missing['resource']} is {missing['state']}"
-            yield f"the service of {name} is incomplete here: {fact}. Run: crm_resource --why"
 
 
 def _find_failover_obstacles(response: Mapping[str, Any]) -> Iterator[str]:

@@ -21,7 +21,6 @@ Terms:
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
@@ -100,9 +99,8 @@ def list_clusters(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     counts["not read in time"] = fleet.unread_count
     breakdown = ", ".join(f"{count} {label}" for label, count in counts.items() if count)
     totals = f"{total} cluster{'s' if total > 1 else ''}: {breakdown}."
-    problems = (problem for cluster in clusters for problem in cluster.problems)
-    failed = Counter(item.zone for item in problems if item.zone and item.kind == "node")
-    totals += "".join(f" Unreachable nodes in {name}: {failed[name]}." for name in sorted(failed))
+    for name, count in fleet.unreachable_by_zone.items():
+        totals += f" Unreachable nodes in {name}: {count}."
     worst_problem = f"{worst.message} " if worst and worst.problems else ""
     return {
         "outcome": "ok",
@@ -357,6 +355,8 @@ def _format_node(cluster: ClusterHealth, node: Node) -> dict[str, Any]:
     These fields need an explanation:
 
     - `role`: Text for display; see `AddressHealth.describe_role`.
+    - `service`: Text for display; see `ClusterHealth.describe_service_on`.
+    - `addresses`: The floating IPs that are on the node.
     - `displaced_elastic_ips`: The Elastic IPs that the node would lose by receiving the cluster's
       floating IPs. A private IP can have only one Elastic IP, so a floating IP replaces any other.
     - `report`: The ID of the latest report, as "incarnation.seq". The incarnation numbers the runs
@@ -375,6 +375,8 @@ def _format_node(cluster: ClusterHealth, node: Node) -> dict[str, Any]:
         "node": node.name,
         "instance": node.instance_id,
         "role": cluster.describe_role(node),
+        "service": cluster.describe_service_on(node),
+        "addresses": [health.context.address.ip for health in cluster.list_addresses_on(node)],
         "zone": node.zone or None,
         "displaced_elastic_ips": sorted(ip for ip in displaced if ip),
     }
@@ -469,6 +471,10 @@ def _list_passed_checks(
             status = exclusion or f"could take over {label}: the EC2 dry run succeeded"
             if not any(problem.subject == node.instance_id for problem in cluster.problems):
                 yield "standby", True, f"{node.name} {status}."
+    for name in cluster.ips_without_service:
+        fact = f"No service is tied to {name}. That is valid, but only the IP is checked and moved."
+        advice = "To find a resource that may need the IP, run on a node: sudo eip-agent doctor"
+        yield "service", True, f"{fact} {advice}"
     verified = "Membership is verified, so a clone of a node cannot get an address."
     unverified = "Membership is not verified yet, so any tagged instance can get an address."
     yield "members", True, verified if state.membership.members else unverified

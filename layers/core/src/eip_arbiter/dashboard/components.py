@@ -77,6 +77,7 @@ _ACTION_TEXTS = {
     "resume": ("Resume now", "A floating IP may move immediately."),
     "remove-node": ("Remove {node}", "The arbiter will no longer treat this instance as a node."),
     "silence": ("Silence for a day", "No alerts will be sent for this problem or its effects."),
+    "cluster-silence": ("Silence for 2 hours", "Only DOWN alerts will be sent. Failover stays on."),
 }
 """The button label and the confirmation warning for each API action that has a button.
 
@@ -122,13 +123,14 @@ def render_frame(*children: str, dark: bool) -> Element:
     return element("div", style, *children, class_=classes, role="region", aria_label="Clusters")
 
 
-def render_severity(severity: str | None) -> Element:
+def render_severity(severity: str | None, *, is_unconfirmed: bool = False) -> Element:
     """Build a badge that shows a severity as a shape, a color and a label.
 
     The shape and the label help users who cannot distinguish the colors.
     A severity of None means that there is no problem and is shown as "ok".
     """
-    return element("span", SEVERITY_LABELS[severity], class_=f"state {SEVERITY_CLASSES[severity]}")
+    label = SEVERITY_LABELS[severity] + (" (unconfirmed)" if is_unconfirmed else "")
+    return element("span", label, class_=f"state {SEVERITY_CLASSES[severity]}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,6 +211,8 @@ class Buttons:
             move_warnings: The risks to add to the prompt if the request moves the service.
         """
         templates = _ACTION_TEXTS["forced-failover" if request.get("force") else request["action"]]
+        if request["action"] == "silence" and "problem" not in request:
+            templates = _ACTION_TEXTS["cluster-silence"]
         label, warning = (template.format(name=target_name, **request) for template in templates)
         payload = {**request, "cluster": cluster_id, "by": REQUESTED_BY}
         if "target" in request:

@@ -85,8 +85,14 @@ FAILOVER_LABELS = {
     "manual": ("warn", "manual only"),
 }
 """The CSS color class and the label for each value of `AddressHealth.failover`."""
+SERVING_LABELS = {
+    "yes": ("good", "serving"),
+    "no": ("bad", "not serving"),
+    "unknown": ("warn", "unknown"),
+}
+"""The CSS color class and the label for each value of `AddressHealth.serving`."""
 
-NODE_COLUMNS = ("Node", "Role", "Zone", "Agent", "Last report", "Pacemaker")
+NODE_COLUMNS = ("Node", "Role", "Service", "Zone", "Agent", "Last report", "Pacemaker")
 """The column titles of the node table on a cluster's page."""
 HISTORY_ENTRIES_SHOWN = 8
 """How many history entries a cluster's page lists."""
@@ -258,6 +264,7 @@ def _render_overview(fleet: FleetHealth, buttons: Buttons, last_run_ms: int) -> 
         header.append(element("span", element("b", str(count)), label, class_=f"count {color}"))
     header.append(element("span", f"as of {format_time(buttons.now_ms)}", class_="dim end"))
     page = [element("div", *header, class_="header")]
+    page += _render_failed_zones(fleet)
     if not listed:
         page.append(element("p", "A cluster appears within a minute of its first report."))
     elif len(healthy) <= MAX_EXPANDED_HEALTHY_CLUSTERS:
@@ -276,6 +283,17 @@ def _render_overview(fleet: FleetHealth, buttons: Buttons, last_run_ms: int) -> 
         message = f"{omitted} more clusters are not shown. Run: eip-arbiter list"
         page.append(element("p", message, class_="dim"))
     return page
+
+
+def _render_failed_zones(fleet: FleetHealth) -> Iterator[Element]:
+    """Render a banner for each Availability Zone in which several nodes are unreachable."""
+    states = filter(None, (cluster.state for cluster in fleet.clusters))
+    totals = Counter(node.zone for state in states for node in state.verified_nodes.values())
+    for zone, count in fleet.unreachable_by_zone.items():
+        if count > 1:
+            fact = element("b", f"{count} of {totals[zone]} nodes in {zone} are unreachable.")
+            text = element("p", fact, " Check AWS Health for an outage of this Availability Zone.")
+            yield element("div", element("div", text, class_="body"), class_="problem warn")
 
 
 def _render_cluster_table(
@@ -365,22 +383,27 @@ def _render_cluster_page(
     """
     contexts = [health.context for health in cluster.addresses]
     actions = []
+    # A cluster that has a problem offers to silence that problem instead.
+    if contexts and not cluster.problems and not cluster.silenced_until_ms:
+        silence = {"action": "silence", "minutes": 120}
+        actions.append(buttons.render_action(cluster.cluster_id, silence, cluster.message))
     if contexts and not contexts[0].is_paused and cluster.severity != CRITICAL:
         request = {"action": "pause", "minutes": 60}
         actions.append(buttons.render_action(cluster.cluster_id, request, cluster.message))
     header = element(
         "div",
         element("h2", cluster.cluster_id),
-        render_severity(cluster.severity),
+        render_severity(cluster.severity, is_unconfirmed=cluster.is_unconfirmed),
         element("span", f"as of {format_time(buttons.now_ms)}", class_="dim"),
         buttons.render_link("Refresh", cluster.cluster_id),
-        element("span", *actions, class_="end"),
+        element("span", *actions, class_="end buttons"),
         class_="header",
     )
     root_causes = [problem for problem in cluster.problems if not problem.cause]
     problems = [_render_problem(problem, cluster, buttons) for problem in root_causes]
+    problems = problems or [element("p", cluster.message, class_="summary")]
     if not contexts:  # The cluster has no address, or its state could not be read.
-        return [header, *(problems or [element("p", cluster.message)])]
+        return [header, *problems]
     verified_nodes = contexts[0].state.verified_nodes.values()
     nodes = sorted(verified_nodes, key=lambda node: (node.name, node.instance_id))
     diagram = render_diagram(cluster, nodes)
@@ -439,6 +462,7 @@ def _render_address_box(
     context, address = health.context, health.context.address
     labels = build_node_labels(context.state.verified_nodes.values())
     failover_color, failover_label = FAILOVER_LABELS[health.failover]
+    serving_color, serving_label = SERVING_LABELS[health.serving]
     probe_color, probe_message = _describe_probe_result(context, probe)
     duration = format_duration(context.now_ms - address.changed_at_ms)
     since = f", last changed {duration} ago" if address.holder else ""
@@ -454,6 +478,7 @@ def _render_address_box(
     return _render_box(
         f"{address.ip} {status} {labels.get(address.holder or '', 'no node')}",
         element("p", f"Resource {address.resource}{since}.", class_="dim"),
+        element("p", f"Service: {serving_label}", class_=f"state {serving_color}"),
         element("p", f"Failover: {failover_label}", class_=f"state {failover_color}"),
         element("p", probe_message, class_=probe_color),
         element("div", *switchover_buttons, class_="actions"),
@@ -479,7 +504,7 @@ def _describe_probe_result(context: RuleContext, result: ProbeResult | None) -> 
 
 
 def _render_node_row(cluster: ClusterHealth, node: Node) -> Element:
-    """Render a node's name, role, zone, agent version, last report time and Pacemaker state."""
+    """Render a node's name, role, service, zone, agent version, report time and Pacemaker state."""
     # Reachability does not depend on the address, so the context of any address will do.
     context, report = cluster.addresses[0].context, node.report
     # The last report of an unreachable node is outdated, so its Pacemaker state is not shown.
@@ -490,6 +515,7 @@ def _render_node_row(cluster: ClusterHealth, node: Node) -> Element:
         "tr",
         element("th", node.name, " ", element("span", node.instance_id, class_="id"), scope="row"),
         element("td", cluster.describe_role(node)),
+        element("td", cluster.describe_service_on(node)),
         element("td", node.zone or "unknown"),
         element("td", (report.agent_version if report else "") or "unknown"),
         element("td", report_age, class_="last-report"),
@@ -537,7 +563,7 @@ def render_diagram(cluster: ClusterHealth, nodes: Sequence[Node]) -> Element:
     The cluster must have at least one address.
     """
     labels = build_node_labels(nodes)
-    addresses_per_node = [_list_addresses_on(cluster, node) for node in nodes]
+    addresses_per_node = [cluster.list_addresses_on(node) for node in nodes]
     # All coordinates are in pixels, and the diagram has a margin of 2 on each side. The boxes start
     # below the tallest stack of badges.
     top = 2 + BADGE_PITCH_PX * max(map(len, addresses_per_node), default=0)
@@ -582,21 +608,17 @@ def render_diagram(cluster: ClusterHealth, nodes: Sequence[Node]) -> Element:
     return element("svg", element("title", " ".join(alt_text)), *shapes, role="img", **size)
 
 
-def _list_addresses_on(cluster: ClusterHealth, node: Node) -> list[AddressHealth]:
-    """Return the cluster's addresses that are currently on the node."""
-    return [health for health in cluster.addresses if health.context.location is node]
-
-
 def _get_node_color(cluster: ClusterHealth, node: Node) -> str:
     """Return the CSS color class for a node's box in the diagram.
 
     The color shows the worst severity among the node's problems and the addresses on the node. An
-    address counts as critical during an outage and as healthy (None) otherwise. A node that has
-    neither a problem nor an address gets the neutral color of the INFO severity.
+    address counts as critical during an outage and as healthy (None) while it is served. In all
+    other cases, the node gets the neutral color of the INFO severity.
     """
     problems = [problem for problem in cluster.problems if problem.subject == node.instance_id]
     severities = [
-        CRITICAL if health.outage else None for health in _list_addresses_on(cluster, node)
+        CRITICAL if health.outage else (None if health.serving == "yes" else INFO)
+        for health in cluster.list_addresses_on(node)
     ]
     severities += [problem.severity for problem in problems]
     # The keys of SEVERITY_CLASSES are ordered worst first.

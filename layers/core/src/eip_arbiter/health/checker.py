@@ -11,6 +11,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
+from eip_contract.service import RUNNING
+
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import HOUR_MS, ClusterState, HistoryEntry, Node, Policy
 from eip_arbiter.health.models import (
@@ -26,7 +28,12 @@ from eip_arbiter.health.models import (
 )
 from eip_arbiter.health.move_warnings import MoveWarning, list_move_warnings
 from eip_arbiter.health.problems import AddressHealth, find_problems, get_outage_key
-from eip_arbiter.health.serving import find_node_with_ip, is_ip_resource, list_service_resources
+from eip_arbiter.health.serving import (
+    find_node_with_ip,
+    is_ip_resource,
+    list_service_resources,
+    observe_service,
+)
 from eip_arbiter.text import build_command, format_time, join_names, sanitize
 
 FLEET_READ_TIMEOUT_MS = 6_000
@@ -79,6 +86,36 @@ class ClusterHealth:
         """Return a node's role, such as "standby", or its roles if they differ between the IPs."""
         return ", ".join(sorted({health.describe_role(node) for health in self.addresses}))
 
+    def describe_service_on(self, node: Node) -> str:
+        """Return the state of the services on a node, such as "running: nginx, eip"."""
+        names_by_state = dict[str, dict[str, None]]()
+        for health in self.addresses:
+            observed = observe_service(health.context, node)
+            names = health.service_resources if observed.state == RUNNING else (observed.resource,)
+            # The whole service is stopped on a standby node, so no resource needs to be named.
+            if (observed.state, observed.resource) != ("stopped", health.context.address.resource):
+                known = dict.fromkeys(filter(None, names))
+                names_by_state.setdefault(observed.state, {}).update(known)
+        parts = (
+            f"{state}: {', '.join(names)}" if names else state
+            for state, names in names_by_state.items()
+        )
+        return "; ".join(parts) or "stopped"
+
+    def list_addresses_on(self, node: Node) -> list[AddressHealth]:
+        """Return the floating IPs that are currently on the node."""
+        return [health for health in self.addresses if find_node_with_ip(health.context) is node]
+
+    @property
+    def ips_without_service(self) -> list[str]:
+        """Return the resource names of the IPs to which Pacemaker ties no service."""
+        return [health.context.address.resource for health in self.addresses if _is_bare(health)]
+
+    @property
+    def is_unconfirmed(self) -> bool:
+        """Return True if the cluster is DOWN, but none of its outages is confirmed."""
+        return {p.is_unconfirmed for p in self.problems if p.severity == CRITICAL} == {True}
+
     @property
     def move_warnings(self) -> list[MoveWarning]:
         """Return the risks of a switchover or a failover, which are the same for all IPs."""
@@ -102,7 +139,7 @@ class ClusterHealth:
         until_ms = self.silenced_until_ms
         silence = f" Only DOWN alerts are sent until {format_time(until_ms)}." if until_ms else ""
         summary = f"{self.cluster_id} is ok: {self.describe_services()}, and a failover would work."
-        bare = [health.context.address.resource for health in self.addresses if _is_bare(health)]
+        bare = self.ips_without_service
         note = f" Pacemaker ties no service to {join_names(bare)}." if bare else ""
         return f"{summary}{note}{silence}"
 
@@ -151,6 +188,12 @@ class FleetHealth:
 
     clusters: tuple[ClusterHealth, ...]
     unread_count: int = 0
+
+    @property
+    def unreachable_by_zone(self) -> dict[str, int]:
+        """Return the number of unreachable nodes in each zone that has any, sorted by zone."""
+        problems = (problem for cluster in self.clusters for problem in cluster.problems)
+        return Counter(sorted(item.zone for item in problems if item.zone and item.kind == "node"))
 
     @property
     def counts(self) -> dict[str | None, int]:

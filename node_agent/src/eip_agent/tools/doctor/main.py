@@ -94,6 +94,7 @@ def run_checks(config_path: str, credentials: Credentials | None) -> list[Findin
             refused_starts = list(agent_status.get("refused_starts", ()))
             findings += [
                 *node.check_agent(agent_status),
+                *node.check_serving(agent_status),
                 *node.check_agent_view(agent_status, view),
             ]
     except AgentUnavailableError as error:

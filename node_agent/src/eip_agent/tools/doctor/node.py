@@ -31,7 +31,12 @@ from eip_agent.tools.doctor.findings import (
     warning,
 )
 from eip_agent.tools.doctor.resource_checks import TRUE_VALUES
-from eip_agent.tools.status import AgentUnavailableError, describe_problems, is_outdated
+from eip_agent.tools.status import (
+    AgentUnavailableError,
+    describe_problems,
+    find_service_problems,
+    is_outdated,
+)
 
 # Each entry is (minimum version, level of the finding, limitation of older versions), oldest first.
 _VERSION_REQUIREMENTS = {
@@ -190,6 +195,12 @@ def check_agent_view(agent_status: AgentStatus, doctor_view: ClusterView) -> Ite
         yield failure(check, message, RESTART_AGENT)
     else:
         yield ok(check, f"the agent reports this node's state as {reported_state}")
+
+
+def check_serving(agent_status: AgentStatus) -> Iterator[Finding]:
+    """Warn if the agent does not see a service running on the node that has its IP."""
+    for message in () if is_outdated(agent_status) else find_service_problems(agent_status):
+        yield warning("Serving", message, "Run: crm_mon -1")
 
 
 def diagnose_unavailable_agent(error: AgentUnavailableError) -> Finding:
