@@ -363,7 +363,7 @@ def _send_change(context: Context, action: str, cluster: str, **fields: Any) -> 
 @cli.command()
 @options.cluster_argument
 @click.option("--for", "duration", help="Duration, such as 30m, 2h or 7d. Defaults to one hour.")
-@click.option("--minutes", type=click.IntRange(1), hidden=True)  # For scripts written for 0.3.0.
+@click.option("--minutes", type=click.IntRange(1), hidden=True, help="Replaced by --for.")
 @_until_option
 @options.yes_option
 @options.reason_option

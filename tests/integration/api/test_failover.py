@@ -22,7 +22,7 @@ from tools.lab.emulator.cloud import AwsEmulator
 SAMPLES = sorted((ROOT / "events" / "invoke").glob("*.json"))
 ACTIONS = (
     "cancel, doctor, failover, history, leave, list, move-ip, pause, "
-    "plan, remove-node, resume, silence, status, switchover"
+    "remove-node, resume, silence, status, switchover"
 )
 
 

@@ -136,7 +136,9 @@ class TestPlan:
         local.settle_on_n1(cluster)
         local.deliver(cluster.stands_by("n2"))
         reason = "n2 cannot get the floating IP: an EC2 dry run failed with UnauthorizedOperation"
-        cluster.aws.faults.set("error", operation="AssociateAddress", code="UnauthorizedOperation")
+        cluster.aws.faults.set(
+            "error", operation="AssociateAddress", code="UnauthorizedOperation", status=403
+        )
         address = self.plan(local, cluster)
         assert (address["to"], address["reasons"]) == ("n2", [reason])
         assert f"moves to n2, but {reason}; " in address["message"]

@@ -18,7 +18,7 @@ from tools.lab.emulator.cloud import AwsEmulator
 
 ACTIONS = (
     "cancel, doctor, failover, history, leave, list, move-ip, pause, "
-    "plan, remove-node, resume, silence, status, switchover"
+    "remove-node, resume, silence, status, switchover"
 )
 NAME_FORMAT = "at most 64 letters, digits, dots, dashes and underscores"
 TEXT = "at most 120 printable ASCII characters"

@@ -134,7 +134,7 @@ def test_unconfirmed_node_is_refused_while_a_standby_node_has_not_seen_it(
     local.deliver(cluster.stands_by("n1"))
     n3_claims(cluster, local, 5, peers=(cluster.instance("n1"),))
     doctor = local.call_api({"action": "doctor", "cluster": cluster.id})
-    assert "no member has confirmed that" in doctor["message"]
+    assert "no member has confirmed that" in str(doctor["failovers"][0]["reasons"])
     local.deliver(cluster.claims("n2", lost=()))
     assert (cluster.world.holder(), cluster.address.term) == ("n2", 2)
 

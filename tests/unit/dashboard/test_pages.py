@@ -188,7 +188,12 @@ def test_dashboard_refresh_stays_on_open_page() -> None:
 
 def test_switchover_button_has_request_and_prompt_for_current_state() -> None:
     buttons = actions(PAGES["one cluster"])
-    assert list(buttons) == ["Refresh", "Pause for 1 hour", "Switch over to n1"]
+    assert list(buttons) == [
+        "Refresh",
+        "Silence for 2 hours",
+        "Pause for 1 hour",
+        "Switch over to n1",
+    ]
     switchover, prompt = buttons["Switch over to n1"]
     assert switchover == {
         "action": "switchover",

@@ -175,8 +175,10 @@ def _format_services(report: Mapping[str, Any]) -> list[str]:
             continue
         # Only a node that runs the IP's resource lists the service's resources.
         names = ", ".join(service["resources"]) or f"the service of {name}"
-        for each in service["instances"]:
-            lines.append(f"{each['state']} on {each['node']}: {each['resource'] or names}")
+        lines += (
+            f"{each['state']} on {each['node']}: {each['resource'] or names}"
+            for each in service["instances"]
+        )
     return lines or ["none"]
 
 

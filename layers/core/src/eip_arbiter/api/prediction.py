@@ -103,8 +103,10 @@ def _simulate_failure(
     at_ms = context.now_ms + context.policy.challenge_timeout_ms
     state = _simulate_claims(failed_node, context, next_nodes, at_ms)
     first_pass = replace(context, state=state, now_ms=at_ms)
-    if first_pass.best_claimant:
-        at_ms = context.now_ms + first_pass.allowed_silence_ms(first_pass.best_claimant)
+    if claimant := first_pass.best_claimant:
+        # Shortly after a move, the silence begins only when the node's time to reconnect ends.
+        silence_ms = first_pass.holder_silence_ms(claimant)
+        at_ms += max(0, first_pass.allowed_silence_ms(claimant) - silence_ms)
     state = _simulate_claims(failed_node, context, next_nodes, at_ms)
     return decide(state, context.address.resource, context.policy, at_ms)
 

@@ -92,7 +92,7 @@ SERVING_LABELS = {
 }
 """The CSS color class and the label for each value of `AddressHealth.serving`."""
 
-NODE_COLUMNS = ("Node", "Role", "Service", "Zone", "Agent", "Last report", "Pacemaker")
+NODE_COLUMNS = ("Node", "Role", "Zone", "Agent", "Service", "Last report", "Pacemaker")
 """The column titles of the node table on a cluster's page."""
 HISTORY_ENTRIES_SHOWN = 8
 """How many history entries a cluster's page lists."""
@@ -504,7 +504,7 @@ def _describe_probe_result(context: RuleContext, result: ProbeResult | None) -> 
 
 
 def _render_node_row(cluster: ClusterHealth, node: Node) -> Element:
-    """Render a node's name, role, service, zone, agent version, report time and Pacemaker state."""
+    """Render a node's name, role, zone, agent version, service, report time and Pacemaker state."""
     # Reachability does not depend on the address, so the context of any address will do.
     context, report = cluster.addresses[0].context, node.report
     # The last report of an unreachable node is outdated, so its Pacemaker state is not shown.
@@ -515,9 +515,9 @@ def _render_node_row(cluster: ClusterHealth, node: Node) -> Element:
         "tr",
         element("th", node.name, " ", element("span", node.instance_id, class_="id"), scope="row"),
         element("td", cluster.describe_role(node)),
-        element("td", cluster.describe_service_on(node)),
         element("td", node.zone or "unknown"),
         element("td", (report.agent_version if report else "") or "unknown"),
+        element("td", cluster.describe_service_on(node)),
         element("td", report_age, class_="last-report"),
         element("td", pacemaker, class_="pacemaker" if pacemaker == "online" else "pacemaker bad"),
     )
