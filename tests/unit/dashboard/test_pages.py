@@ -207,7 +207,7 @@ def test_switchover_button_has_request_and_prompt_for_current_state() -> None:
     }
     assert NAME_PATTERN.match(switchover["request_id"])
     assert prompt.startswith(
-        "Switch over to n1? web is ok: eip runs on n2, and a failover would work."
+        "Switch over to n1? web is ok: nginx and eip run on n2, and a failover would work."
     )
 
 

@@ -224,7 +224,7 @@ class Buttons:
             payload |= {"request_id": request_id, "wait_seconds": 0}
             warning += "".join(f" Warning: {risk.message}" for risk in move_warnings)
         prompt = {"display": "popup", "confirmation": f"{label}? {status} {warning}"}
-        css_class = "primary" if "target" in request else ""
+        css_class = "primary" if "target" in request and not request.get("force") else ""
         return _render_button(label, css_class, payload, **prompt, endpoint=self.api_arn)
 
 

@@ -34,6 +34,8 @@ def check_service_resources(cib: Cib, ip: str) -> Iterator[Finding]:
         return
     message = f"no service is tied to {ip}, so {', '.join(untied)} can run on a node without the IP"
     name = untied[0] if len(untied) == 1 else "RESOURCE"
-    # Setup does not change the constraints of a resource that it has converted.
-    step = f"run: eip-agent setup --with {name}" if config.is_new(ip) else "colocate the two."
-    yield warning(check, message, f"If {name} needs the IP, move both to one node. Then {step}")
+    remediation = f"If {name} needs the IP, add a colocation, which can move either resource."
+    # Setup adds the order too, but does not change the constraints of a resource that it converted.
+    if config.is_new(ip):
+        remediation += f" Once both are on one node, run: eip-agent setup --with {name}"
+    yield warning(check, message, remediation)
