@@ -70,6 +70,7 @@ def test_passed_checks_are_printed_with_verbose(node: FakeNode) -> None:
 
 
 def test_all_checks_pass_on_a_healthy_node(node: FakeNode) -> None:
+    node.write_cluster(peer_runs=True)
     node.region.holder = PEER
     node.start()
     result = run_doctor(node, "--json")
