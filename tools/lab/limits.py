@@ -88,7 +88,11 @@ class Limit(Enum):
 
     # Alerts.
     DOWN_ALERT = 30, TIMING, "DOWN is sent within {} s"
-    DOWN_ALERT_IN_RECOVERY = 120, TIMING, "within {} s during a start or switchover"
+    DOWN_ALERT_IN_RECOVERY = 120, TIMING, "within {} s while Pacemaker runs an operation"
+    UNCONFIRMED_DOWN_ALERT = 90, TIMING, "An unconfirmed DOWN is sent within {} s"
+    SWITCHOVER_WITHOUT_DOWN = 120, TIMING, "is not DOWN in the first {} s"
+    STATUS_IN_OUTAGE = 30, TIMING, "The status is never ok more than {} s into the outage"
+    DOWN_RESOLUTION = 30, TIMING, "DOWN resolves within {} s"
 
     # Bounds on what nodes and the arbiter keep doing.
     UNTAGGED_NODE = 120, TIMING, "whose cluster tag was removed more than {} s ago"

@@ -32,11 +32,11 @@ def ctx() -> Iterator[ProductionContext]:
 @pytest.mark.parametrize("scenario", ["switchover", "stalled-switchover"])
 def test_planned_move_loses_no_acknowledged_write(ctx: ProductionContext, scenario: str) -> None:
     result = SUITE.run_scenario(ctx, scenario, variant="postgres")
-    assert result.ok, "\n".join(result.failures)
+    assert not result.failures, "\n".join(result.failures)
     assert result.values["lost_writes"] == 0
 
 
 def test_replica_takes_over_after_power_loss_and_fencing(ctx: ProductionContext) -> None:
     result = SUITE.run_scenario(ctx, "power-loss", variant="postgres")
-    assert result.ok, "\n".join(result.failures)
+    assert not result.failures, "\n".join(result.failures)
     assert result.values["fenced_nodes"] == 1

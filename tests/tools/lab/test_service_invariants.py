@@ -133,6 +133,12 @@ def test_plans_without_fencing_often_merge_during_an_aws_fault() -> None:
     assert max(seconds) > 70
 
 
+def test_plans_without_fencing_sometimes_prevent_a_takeover_for_a_minute() -> None:
+    plans = [draw_production_plan(1, number, WEB).faults for number in range(1, 2000, 2)]
+    losses = [faults[-1] for faults in plans if faults[-1].kind in ("power_loss", "stop", "reboot")]
+    assert 80 < sum(fault.role == HOLDER and fault.seconds >= 60 for fault in losses) < 160
+
+
 def test_plans_with_fencing_have_no_arranged_merge() -> None:
     assert all(draw_production_plan(1, n, POSTGRES) == draw_plan(1, n) for n in range(20))
 

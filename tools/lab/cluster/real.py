@@ -95,6 +95,11 @@ class RealCluster:
         """The names of the nodes that are powered on."""
         return tuple(name for name, node in self._nodes.items() if node.is_powered_on)
 
+    @property
+    def nodes_without_aws(self) -> set[str]:
+        """The names of the nodes for which `block_aws` is in effect."""
+        return set(self._aws_blocks)
+
     def node(self, name: str) -> Node:
         """Return the node with this name."""
         return self._nodes[name]
@@ -135,6 +140,11 @@ class RealCluster:
 
     def power_on(self, node: str) -> None:
         """Boot a node and start its services."""
+        self.boot(node)
+        self.start(node)
+
+    def boot(self, node: str) -> None:
+        """Boot a node and start its services, except for Corosync and Pacemaker."""
         with self._network_lock:
             self._nodes[node].boot()
             self._apply_partition()
@@ -142,7 +152,6 @@ class RealCluster:
                 network.block_aws(node, self._nodes[node].number, "unreachable")
         if self.at_boot is not None:
             self.at_boot(self, node)
-        self.start(node)
 
     def partition(self, *nodes: str) -> None:
         """Block Corosync traffic between these nodes and the other nodes.

@@ -125,6 +125,12 @@ class FaultSwitch:
                 fault.clear()
             self._faults.clear()
 
+    def affects(self, service: str) -> bool:
+        """Return True if an active fault applies to any calls to a service."""
+        with self._lock:
+            active = (f for f in self._faults if not f.ended.is_set() and f.remaining != 0)
+            return any(fnmatchcase(service, fault.service) for fault in active)
+
     def break_connections(self, principal: str) -> None:
         """Stop responding on all connections that `principal` currently has open."""
         with self._lock:

@@ -21,8 +21,23 @@ class Attempt:
     node: str | None
 
 
-def measure_gaps(attempts: Sequence[Attempt], since: float, until: float) -> list[float]:
-    """Return the seconds between the acknowledgments before and after each series of failures.
+@dataclass(frozen=True)
+class Gap:
+    """A series of failed requests.
+
+    Attributes:
+        start: The time of the last acknowledgment before the failures.
+        last_failure_at: When the last failed request ended.
+        end: The time of the next acknowledgment.
+    """
+
+    start: float
+    last_failure_at: float
+    end: float
+
+
+def find_gaps(attempts: Sequence[Attempt], since: float, until: float) -> list[Gap]:
+    """Return the gaps of a period, oldest first.
 
     A pause without a failed request is not a gap, because a busy machine can delay the client.
 
@@ -31,15 +46,21 @@ def measure_gaps(attempts: Sequence[Attempt], since: float, until: float) -> lis
         since: The start of the period, and of a gap that no acknowledgment precedes.
         until: The end of the period, and of a gap that is still open.
     """
-    gaps, acknowledged_at, is_down = [], since, False
+    gaps, acknowledged_at = [], since
+    failed_at: float | None = None
     for attempt in attempts:
         if attempt.node is None:
-            is_down = True
+            failed_at = attempt.at
             continue
-        if is_down:
-            gaps.append(attempt.at - acknowledged_at)
-        acknowledged_at, is_down = attempt.at, False
-    return [*gaps, until - acknowledged_at] if is_down else gaps
+        if failed_at is not None:
+            gaps.append(Gap(acknowledged_at, failed_at, attempt.at))
+        acknowledged_at, failed_at = attempt.at, None
+    return gaps if failed_at is None else [*gaps, Gap(acknowledged_at, failed_at, until)]
+
+
+def measure_gaps(attempts: Sequence[Attempt], since: float, until: float) -> list[float]:
+    """Return the seconds of each gap. See `find_gaps`."""
+    return [gap.end - gap.start for gap in find_gaps(attempts, since, until)]
 
 
 def find_lost_writes(attempts: Sequence[Attempt], stored: Collection[int]) -> list[int]:

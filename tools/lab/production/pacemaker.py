@@ -46,7 +46,8 @@ class Pacemaker:
             with self._get_log_path(node).open("rb") as log:
                 log.seek(offset)
                 lines += log.read().decode(errors="replace").splitlines()
-        return sorted(filter(re.compile(pattern).search, lines))
+        # Sort only by the timestamp, so that a node's simultaneous lines keep their order.
+        return sorted(filter(re.compile(pattern).search, lines), key=lambda line: line.split()[:3])
 
     def count_operations(self, action: str, resource: str, result: str = "ok") -> int:
         """Count a resource's completed operations in the logs. The arguments are patterns."""

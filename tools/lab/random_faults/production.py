@@ -2,7 +2,7 @@
 
 After any faults, the service must run on one node and serve the client, without an operator's help.
 Faults that affect only AWS or the agents must cause no gap and lose no write. `service_invariants`
-defines when the service may stop.
+defines when the service may stop, and `alert_invariants` what the status and the alerts must show.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import time
 from collections.abc import Iterator
 
 from tools.lab.faults.base import Lab
+from tools.lab.production.alert_recorder import check_alerts
 from tools.lab.production.context import ProductionContext
 from tools.lab.production.variants import WEB, Variant
 from tools.lab.random_faults.execution import FaultScheduler
@@ -64,13 +65,17 @@ class ProductionRun:
             size=plan.size,
             plan=str(plan),
             categories=[fault.kind for fault in plan.faults],
-            violations=result.failures,
+            violations=result.failures + result.overruns,
             details=[f"{at - ctx.started_at:6.1f} s  {text}" for at, text in events],
             moves=sum(bool(move.to_instance) for move in ctx.world.moves(RESOURCE, ctx.started_at)),
             recovery_seconds=result.values.get("downtime_seconds"),
         )
 
     def _execute(self, ctx: ProductionContext) -> None:
+        with check_alerts(ctx):
+            self._inject_and_check_service(ctx)
+
+    def _inject_and_check_service(self, ctx: ProductionContext) -> None:
         may_fail_over = any(kind.ends_service or kind.partitions for kind in self._kinds)
         ctx.may_lose_writes = may_fail_over
         scheduler = FaultScheduler(Lab(ctx.deployment, ctx.cluster, ctx.aws, ctx.world), ctx.active)

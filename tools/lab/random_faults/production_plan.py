@@ -2,6 +2,7 @@
 
 Independent faults rarely make partitions merge while AWS is unavailable, although that is when
 Pacemaker is most likely to stop a healthy service. Most plans therefore arrange such a merge.
+Some others prevent a takeover for so long that a DOWN alert is due.
 """
 
 from __future__ import annotations
@@ -32,6 +33,13 @@ _AWS_ACCESS_WEIGHTS = {"outage": 3, "isolation": 3, "late_outage": 2, "standby":
 _SHORT_SECONDS = 4.0, 14.0
 _FAILOVER_SECONDS = 14.0, 30.0
 _BEYOND_START_TIMEOUT_SECONDS = 62.0, 75.0
+# This applies to the plans without an arranged merge.
+_LONG_OUTAGE_PROBABILITY = 0.4
+_LONG_OUTAGE_SECONDS = 60.0, 140.0
+_NODE_LOSS_WEIGHTS = {"power_loss": 2, "stop": 2, "reboot": 1}
+_TAKEOVER_BLOCKER_WEIGHTS = {**_NODE_LOSS_WEIGHTS, "ec2_errors": 3}
+# Pacemaker has a race if two nodes shut down at the same time.
+_BLOCKER_LEAD_SECONDS = 10.0
 
 
 def is_supported(kind_name: str, variant: Variant) -> bool:
@@ -51,7 +59,11 @@ def is_supported(kind_name: str, variant: Variant) -> bool:
 def draw_production_plan(seed: int, number: int, variant: Variant) -> Plan:
     """Draw the plan of a run. With fencing, no merge is arranged, because one node is fenced."""
     rng, size = create_rng("merge", seed, number), get_cluster_size(number)
-    if variant.has_fencing or rng.random() >= _MERGE_PLAN_PROBABILITY:
+    if variant.has_fencing:
+        return draw_plan(seed, number)
+    if rng.random() >= _MERGE_PLAN_PROBABILITY:
+        if rng.random() < _LONG_OUTAGE_PROBABILITY:
+            return Plan(seed, number, size, _draw_long_outage(rng, size))
         return draw_plan(seed, number)
     separation, *others = _draw_merge(rng, size)
     if rng.random() < _DEAD_AGENT_PROBABILITY:
@@ -61,6 +73,17 @@ def draw_production_plan(seed: int, number: int, variant: Variant) -> Plan:
         if not dead_agent.conflicts_with(separation):
             others.append(dead_agent)
     return Plan(seed, number, size, (separation, *sorted(others, key=lambda fault: fault.at)))
+
+
+def _draw_long_outage(rng: random.Random, size: int) -> tuple[Fault, Fault]:
+    """Draw a fault that prevents a takeover, followed by the loss of the active node."""
+    blocker, loss = draw_name(rng, _TAKEOVER_BLOCKER_WEIGHTS), draw_name(rng, _NODE_LOSS_WEIGHTS)
+    seconds = round(rng.uniform(*_LONG_OUTAGE_SECONDS), 2)
+    # Either fault can end first.
+    blocker_seconds = round(seconds + rng.uniform(0, 2 * _BLOCKER_LEAD_SECONDS), 2)
+    first = Fault(blocker, rng.randrange(1, size), 0.0, blocker_seconds)
+    second = Fault(loss, HOLDER, _BLOCKER_LEAD_SECONDS, seconds)
+    return _draw_long_outage(rng, size) if first.conflicts_with(second) else (first, second)
 
 
 def _draw_merge(rng: random.Random, size: int) -> list[Fault]:

@@ -1,6 +1,7 @@
 """Planned moves and faults on production clusters, evaluated from a client's record.
 
 `tools.lab.production.context` defines the measurements, and the checks that all scenarios share.
+`tools.lab.production.alert_invariants` compares the status and the alerts with the same record.
 A control has no failover requests, so its switchover is the administrator's move.
 """
 
@@ -17,6 +18,7 @@ from dataclasses import replace
 
 from tools.lab.deployment import CLUSTER_ID
 from tools.lab.production import alert_advice
+from tools.lab.production.alert_recorder import check_alerts
 from tools.lab.production.context import ProductionContext
 from tools.lab.production.moves import (
     activate,
@@ -30,6 +32,7 @@ from tools.lab.production.moves import (
 )
 from tools.lab.production.postgres import Postgres
 from tools.lab.production.variants import VARIANTS, VARIANTS_WITH_ARBITER, start_cluster
+from tools.lab.scenarios import production_alerts
 from tools.lab.scenarios.results import Result
 from tools.lab.scenarios.runner import Options, Scenario, Suite
 from tools.lab.solutions import RESOURCE
@@ -290,84 +293,94 @@ def _start_cluster(
     return start_cluster(replace(variant, token_ms=max(variant.token_ms, options.token_ms)))
 
 
+def _add_alert_checks(scenario: Scenario[ProductionContext]) -> Scenario[ProductionContext]:
+    def run(ctx: ProductionContext) -> None:
+        with contextlib.nullcontext() if ctx.is_control else check_alerts(ctx):
+            scenario.run(ctx)
+
+    return replace(scenario, run=run)
+
+
+_SCENARIOS: list[Scenario[ProductionContext]] = [
+    Scenario("switchover", "Switchover", _switch_over),
+    Scenario("manual-move", "Move with crm_resource", _move),
+    Scenario(
+        "forced-failover",
+        "Forced failover to a banned node",
+        _force_failover,
+        variants=VARIANTS_WITH_ARBITER,
+    ),
+    Scenario(
+        "evacuate",
+        "Evacuation of a zone",
+        _evacuate,
+        variants=VARIANTS_WITH_ARBITER,
+        prepare=_run_reconciler,
+    ),
+    Scenario(
+        "stalled-switchover",
+        "Switchover to a stalled replica",
+        _switch_over_to_stalled_replica,
+        variants=_VARIANTS_WITH_DATABASE,
+    ),
+    Scenario(
+        "stalled-cancel",
+        "Canceled switchover to a stalled replica",
+        _cancel_switchover_to_stalled_replica,
+        variants=["postgres"],
+    ),
+    Scenario(
+        "stalled-manual-move",
+        "Move with crm_resource to a stalled replica while the primary loses AWS",
+        move_to_stalled_replica_without_aws,
+        variants=_VARIANTS_WITH_DATABASE,
+    ),
+    Scenario("power-loss", "Power loss on the active node", _power_off_active_node),
+    Scenario(
+        "fencing-working",
+        "Following the alerts while fencing is working",
+        alert_advice.follow_alerts_with_working_fencing,
+        variants=["postgres"],
+    ),
+    Scenario(
+        "fencing-slow",
+        "Following the alerts while fencing is slow",
+        alert_advice.follow_alerts_with_slow_fencing,
+        variants=["postgres"],
+    ),
+    Scenario(
+        "fencing-denied",
+        "Following the alerts while fencing is denied",
+        alert_advice.follow_alerts_with_denied_fencing,
+        variants=["postgres"],
+    ),
+    Scenario("service-crash", "Crash of the service", _crash_service),
+    Scenario(
+        "agent-restart",
+        "Restart of all agents",
+        _restart_agents,
+        variants=VARIANTS_WITH_ARBITER,
+    ),
+    Scenario("partition", "Partition and merge", _partition_and_merge),
+    Scenario(
+        "isolation",
+        "Isolation of the active node, which rejoins before it reaches AWS",
+        _isolate_active_node,
+        # Pacemaker prefers n1 if a resource is active on multiple nodes.
+        prepare=lambda ctx: activate(ctx, "n1"),
+    ),
+    Scenario("aws-outage", "Outage of the AWS APIs", _block_aws),
+    Scenario(
+        "partition-in-outage",
+        "Partition and merge during a DynamoDB outage",
+        _partition_and_merge_without_dynamodb,
+        variants=["postgres"],  # The merge suite covers the clusters without fencing.
+    ),
+]
+
 SUITE = Suite(
     variants=list(VARIANTS),
     start_cluster=_start_cluster,
     compare=_compare_write_gaps,
-    scenarios=[
-        Scenario("switchover", "Switchover", _switch_over),
-        Scenario("manual-move", "Move with crm_resource", _move),
-        Scenario(
-            "forced-failover",
-            "Forced failover to a banned node",
-            _force_failover,
-            variants=VARIANTS_WITH_ARBITER,
-        ),
-        Scenario(
-            "evacuate",
-            "Evacuation of a zone",
-            _evacuate,
-            variants=VARIANTS_WITH_ARBITER,
-            prepare=_run_reconciler,
-        ),
-        Scenario(
-            "stalled-switchover",
-            "Switchover to a stalled replica",
-            _switch_over_to_stalled_replica,
-            variants=_VARIANTS_WITH_DATABASE,
-        ),
-        Scenario(
-            "stalled-cancel",
-            "Canceled switchover to a stalled replica",
-            _cancel_switchover_to_stalled_replica,
-            variants=["postgres"],
-        ),
-        Scenario(
-            "stalled-manual-move",
-            "Move with crm_resource to a stalled replica while the primary loses AWS",
-            move_to_stalled_replica_without_aws,
-            variants=_VARIANTS_WITH_DATABASE,
-        ),
-        Scenario("power-loss", "Power loss on the active node", _power_off_active_node),
-        Scenario(
-            "fencing-working",
-            "Following the alerts while fencing is working",
-            alert_advice.follow_alerts_with_working_fencing,
-            variants=["postgres"],
-        ),
-        Scenario(
-            "fencing-slow",
-            "Following the alerts while fencing is slow",
-            alert_advice.follow_alerts_with_slow_fencing,
-            variants=["postgres"],
-        ),
-        Scenario(
-            "fencing-denied",
-            "Following the alerts while fencing is denied",
-            alert_advice.follow_alerts_with_denied_fencing,
-            variants=["postgres"],
-        ),
-        Scenario("service-crash", "Crash of the service", _crash_service),
-        Scenario(
-            "agent-restart",
-            "Restart of all agents",
-            _restart_agents,
-            variants=VARIANTS_WITH_ARBITER,
-        ),
-        Scenario("partition", "Partition and merge", _partition_and_merge),
-        Scenario(
-            "isolation",
-            "Isolation of the active node, which rejoins before it reaches AWS",
-            _isolate_active_node,
-            # Pacemaker prefers n1 if a resource is active on multiple nodes.
-            prepare=lambda ctx: activate(ctx, "n1"),
-        ),
-        Scenario("aws-outage", "Outage of the AWS APIs", _block_aws),
-        Scenario(
-            "partition-in-outage",
-            "Partition and merge during a DynamoDB outage",
-            _partition_and_merge_without_dynamodb,
-            variants=["postgres"],  # The merge suite covers the clusters without fencing.
-        ),
-    ],
+    scenarios=[*map(_add_alert_checks, _SCENARIOS), *production_alerts.SCENARIOS],
 )

@@ -1,0 +1,232 @@
+"""Records a cluster's status and its DOWN alerts, and the evidence for `alert_invariants`."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import json
+import re
+import threading
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from math import inf
+from pathlib import Path
+from typing import Any
+
+from tools.lab.emulator.runtime import Invocation
+from tools.lab.limits import Limit
+from tools.lab.production.alert_invariants import (
+    Alert,
+    AlertRecord,
+    StatusSample,
+    find_alert_violations,
+    format_timeline,
+)
+from tools.lab.production.context import ProductionContext
+from tools.lab.production.history import find_gaps
+from tools.lab.random_faults.analysis import find_intervals
+from tools.lab.random_faults.pacemaker_log import TIMESTAMP_PATTERN, parse_timestamp
+from tools.lab.random_faults.record import Interval
+from tools.lab.random_faults.stalls import StallDetector
+
+_STATUS_INTERVAL_SECONDS = 3.0
+_FAULT_INTERVAL_SECONDS = 1.0
+# This includes a run of the reconciler, so that a late resolution differs from a missing one.
+_RESOLUTION_TIMEOUT_SECONDS = 90.0
+# Only the message tells an operator whether a DOWN is confirmed.
+_UNCONFIRMED_LABEL = "DOWN (unconfirmed)"
+
+_FAILED_MONITOR = r"Result of monitor operation for \S+ on \S+: (?!ok|promoted|Cancelled)"
+_LOST_NODE = r"pacemaker-controld.* state is now lost"
+_RECOVERY_BEGINS = (
+    r"executing - rsc:(\S+) action:(?:start|stop|promote|demote) "
+    r"|Requesting fencing \(\w+\) \w+ node (\S+)"
+)
+_RECOVERY_ENDS = (
+    r"Result of (?:start|stop|promote|demote) operation for (\S+) "
+    r"|Peer (\S+) was (?:not )?terminated"
+)
+
+
+class AlertRecorder:
+    """Observes one scenario. The lists only grow, so any thread may read them.
+
+    Attributes:
+        statuses: The responses to the status requests so far.
+        alerts: The notifications about a DOWN so far.
+        deliberate_stops: When the service was disabled on purpose. The scenario adds the periods.
+    """
+
+    def __init__(self, ctx: ProductionContext) -> None:
+        self.statuses: list[StatusSample] = []
+        self.alerts: list[Alert] = []
+        self.deliberate_stops: list[Interval] = []
+        self._ctx, self._started_at, self._stalls = ctx, time.monotonic(), _get_stall_detector()
+        self._switchovers: dict[str, float] = {}
+        self._unreachable: list[tuple[float, bool]] = []
+        self._unmonitored: list[tuple[float, bool]] = []
+        ctx.aws.events.subscribe(self._on_event)
+        ctx.aws.subscribe_to_invocations(self._on_invocation)
+
+    def has_open_down(self) -> bool:
+        """Return True if a DOWN has opened and is not resolved."""
+        return bool(self.alerts) and self.alerts[-1].change != "resolved"
+
+    def sample_status(self) -> None:
+        """Request the status, and record it unless the request fails."""
+        asked_at = time.monotonic()
+        if state := self._ctx.call_api("status").get("state"):
+            self.statuses.append(StatusSample(asked_at, time.monotonic(), state))
+
+    def sample_faults(self) -> None:
+        """Record whether the injected faults keep the arbiter from observing the cluster."""
+        ctx, now = self._ctx, time.monotonic()
+        powered = set(ctx.cluster.powered_nodes)
+        connected = powered - ctx.cluster.nodes_without_aws
+        is_unreachable = (
+            any(map(ctx.aws.faults.affects, ("dynamodb", "events", "lambda")))
+            or ctx.world.holder() in powered - connected
+            or bool(powered and not connected)
+        )
+        self._unreachable.append((now, is_unreachable))
+        self._unmonitored.append((now, not any(map(self._can_observe_service, connected))))
+
+    def build_record(self) -> AlertRecord:
+        """Return everything that was observed until now."""
+        ctx, since, now = self._ctx, self._started_at, time.monotonic()
+        search = ctx.pacemaker.search_logs
+        power_losses = {node: ctx.cluster.node(node).power_off_times for node in ctx.cluster.nodes}
+        reports_due = [at + Limit.HEARTBEAT.seconds for ts in power_losses.values() for at in ts]
+        recovery_lines = search(f"{_RECOVERY_BEGINS}|{_RECOVERY_ENDS}")
+        return AlertRecord(
+            started_at=since,
+            ended_at=now,
+            gaps=find_gaps(ctx.client.list_attempts(since), since, now),
+            statuses=tuple(self.statuses),
+            alerts=tuple(self.alerts),
+            detections=(*reports_due, *map(_parse_time, search(_FAILED_MONITOR))),
+            node_losses=tuple(map(_parse_time, search(_LOST_NODE))),
+            recoveries=parse_recoveries(recovery_lines, power_losses),
+            switchovers=tuple(self._switchovers.values()),
+            deliberate_stops=tuple(self.deliberate_stops),
+            unreachable=tuple(find_intervals(self._unreachable)),
+            unmonitored=tuple(find_intervals(self._unmonitored)),
+            stalls=self._stalls.list_stalls(since),
+        )
+
+    def _can_observe_service(self, node: str) -> bool:
+        # Linux truncates the process name pacemaker-controld to 15 characters.
+        find_pids = self._ctx.cluster.node(node).pids
+        return all(any(map(_is_running, find_pids(n))) for n in ("eip-agent", "pacemaker-contr"))
+
+    def _on_event(self, _bus: str, event: dict[str, Any]) -> None:
+        if alert := parse_alert(event, time.monotonic()):
+            self.alerts.append(alert)
+
+    def _on_invocation(self, invocation: Invocation) -> None:
+        if b"switchover" in invocation.payload:  # Avoid parsing every report.
+            request = json.loads(invocation.payload)
+            if request.get("action") == "switchover" and not request.get("dry_run"):
+                # The CLI polls for the result by repeating its request.
+                request_id = request.get("request_id", invocation.request_id)
+                self._switchovers.setdefault(request_id, time.monotonic() - invocation.seconds)
+
+
+@contextlib.contextmanager
+def check_alerts(ctx: ProductionContext) -> Iterator[AlertRecorder]:
+    """Observe a block, wait for the recovery, and add any violations to the scenario's result."""
+    recorder = AlertRecorder(ctx)
+    try:
+        with (
+            _repeat(recorder.sample_status, _STATUS_INTERVAL_SECONDS),
+            _repeat(recorder.sample_faults, _FAULT_INTERVAL_SECONDS),
+        ):
+            yield recorder
+            ctx.wait_until_served()
+            ctx.expect_eventually(
+                lambda: not recorder.has_open_down(), "DOWN resolves", _RESOLUTION_TIMEOUT_SECONDS
+            )
+    finally:
+        _evaluate(ctx, recorder.build_record())
+
+
+def _evaluate(ctx: ProductionContext, record: AlertRecord) -> None:
+    violations = find_alert_violations(record)
+    ctx.record(down_alerts=sum(alert.change == "opened" for alert in record.alerts))
+    for each in violations:
+        problems = ctx.result.overruns if each.is_overrun else ctx.result.failures
+        problems.append(f"{each.check}: at {each.at - record.started_at:.1f} s, {each.text}")
+    if record.alerts or not ctx.result.ok:
+        ctx.log(f"The client, the status and the alerts:\n{format_timeline(record, violations)}")
+
+
+def parse_alert(event: Mapping[str, Any], at: float) -> Alert | None:
+    """Return the alert in an EventBridge event, or None unless the event is about a DOWN."""
+    event_type, detail = event["detail-type"], event["detail"]
+    if event_type not in ("Problem Opened", "Problem Resolved") or detail["kind"] != "down":
+        return None
+    message = detail["message"]
+    is_confirmed = _UNCONFIRMED_LABEL not in message
+    if event_type == "Problem Resolved":
+        return Alert(at, "resolved", is_confirmed, message)
+    return Alert(at, "updated" if detail.get("is_update") else "opened", is_confirmed, message)
+
+
+def parse_recoveries(
+    lines: Iterable[str], power_losses: Mapping[str, Sequence[float]]
+) -> list[Interval]:
+    """Return the periods of the operations and the fencing in Pacemaker's log lines.
+
+    An operation lasts until its node logs a result for the same subject, or loses power.
+    """
+    periods: list[Interval] = []
+    pending: dict[tuple[str, str], int] = {}
+    for line in lines:
+        node, at = line.split()[3], _parse_time(line)
+        if match := re.search(_RECOVERY_BEGINS, line):
+            pending[node, match[1] or match[2]] = len(periods)
+            periods.append((at, min((end for end in power_losses[node] if end > at), default=inf)))
+        elif match := re.search(_RECOVERY_ENDS, line):
+            index = pending.pop((node, match[1] or match[2]), None)
+            if index is not None:
+                periods[index] = periods[index][0], at
+    return periods
+
+
+def _parse_time(line: str) -> float:
+    (timestamp,) = re.findall(TIMESTAMP_PATTERN, line)
+    return parse_timestamp(timestamp)
+
+
+def _is_running(pid: int) -> bool:
+    """Return True unless a process is suspended or has exited."""
+    try:
+        return "State:\tT" not in Path(f"/proc/{pid}/status").read_text()
+    except OSError:
+        return False
+
+
+@functools.cache
+def _get_stall_detector() -> StallDetector:
+    """Return the detector that all recorders share, because its thread never ends."""
+    return StallDetector()
+
+
+@contextlib.contextmanager
+def _repeat(action: Callable[[], None], interval_seconds: float) -> Iterator[None]:
+    """Call a function periodically in the background, and raise its exception at the end."""
+    stopped = threading.Event()
+
+    def run() -> None:
+        action()
+        while not stopped.wait(interval_seconds):
+            action()
+
+    with ThreadPoolExecutor(1) as pool:
+        future = pool.submit(run)
+        try:
+            yield
+        finally:
+            stopped.set()
+        future.result()
