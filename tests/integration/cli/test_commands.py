@@ -75,13 +75,13 @@ class TestQueries:
 
     @pytest.mark.parametrize(
         ("state", "command", "section"),
-        [("started", "doctor", "node"), ("starting", "status", "down")],
+        [("started", "doctor", "failover"), ("starting", "status", "down")],
     )
     def test_remediation_does_not_suggest_the_command_that_was_just_run(
         self, run: Run, web: Cluster, state: str, command: str, section: str
     ) -> None:
         web.send(web.runs("n1", state=state))
-        web.send(web.stands_by("n2", could_run=False))
+        web.send(web.stands_by("n2", next_node=""))
         other = "status" if command == "doctor" else "doctor"
         own = run(command, web.id).out
         assert f"  See docs/runbook.md#{section}\n" in own

@@ -180,8 +180,9 @@ def test_old_or_broken_agent_causes_one_quorum_device_warning(changes: Any) -> N
     assert list_root_causes(cluster) == ["quorum-device"]
     assert cluster.problems[0].full_message == (
         "web is at risk: quorum device unavailable on n2. Do not stop either node. "
-        "Run eip-agent doctor on n2."
+        f"Diagnose this as root on n2 ({N2})."
     )
+    assert cluster.problems[0].command == "eip-agent doctor"
 
 
 def test_no_quorum_device_warning_if_the_device_works_or_a_node_is_already_lost() -> None:

@@ -120,7 +120,7 @@ def test_failed_service_is_put_in_a_command_only_if_its_name_is_safe(name: str) 
     resource = ResourceState("started", 0, True, missing_service=MissingService(name, "failed"))
     node = replace(node, report=replace(node.report, resources={"eip": resource}))
     assert (name in assess(node, n2()).problems[0].command) is (name == "nginx")
-    assert ("--why" in assess(node, n2()).problems[0].details) is (name != "nginx")
+    assert ("logs of Pacemaker" in assess(node, n2()).problems[0].details) is (name != "nginx")
 
 
 @pytest.mark.parametrize(

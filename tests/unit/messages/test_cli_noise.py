@@ -35,6 +35,7 @@ from tests.support.noise import VARIANTS, Noise, strip_text
 REQUEST_ID = "switchover-0"
 SWITCHOVER = "switchover web --to n2 --yes"
 BANNED = {"could_run": False, "next_node": "", "reason_code": ReasonCode.BANNED_BY_COMMAND}
+NO_QUORUM = {"next_node": "", "reason_code": ReasonCode.NO_QUORUM}
 
 Step = tuple[int, dict[str, Any]] | dict[str, Any]
 """A node's number and how its report differs from an idle one, or another operator's request."""
@@ -157,7 +158,7 @@ SCENARIOS = {
         "status www", ExitCode.REFUSED, "Unknown cluster 'www'. Known clusters: web"
     ),
     "status": Scenario("status web", ExitCode.PROBLEMS, "Run: ", standby=BANNED),
-    "doctor": Scenario("doctor web", ExitCode.PROBLEMS, "See docs/runbook.md#", standby=BANNED),
+    "doctor": Scenario("doctor web", ExitCode.PROBLEMS, "See docs/runbook.md#", standby=NO_QUORUM),
     "list": Scenario("list", ExitCode.OK),
     "history": Scenario("history web --verbose", ExitCode.OK, "R050"),
     "healthy doctor": Scenario("doctor web", ExitCode.OK),

@@ -47,11 +47,9 @@ def list_children(schema: dict[str, Any]) -> dict[Any, Any]:
         children["eip"] = schema["additionalProperties"]
     elif "object" in schema.get("type", "") and not children:
         children = {"n1": {}, HOSTILE: {}}  # The node chooses the keys too.
+    children = {key: max(child.get("anyOf", [child]), key=len) for key, child in children.items()}
     # A value without a type can be any string.
-    return {
-        key: {"type": "string", **max(child.get("anyOf", [child]), key=len)}
-        for key, child in children.items()
-    }
+    return {key: {"type": "string", **child} for key, child in children.items()}
 
 
 def list_string_fields(schema: dict[str, Any], path: FieldPath = ()) -> Iterator[FieldPath]:

@@ -21,8 +21,10 @@ import boto3
 from botocore.exceptions import BotoCoreError, ClientError
 
 from eip_arbiter.arbitration.notifications import (
+    ADDRESS_MOVED,
     EMAIL,
     PROBLEM_OPENED,
+    PROBLEM_RESOLVED,
     SCHEMA_VERSION,
     SOURCE,
     EmailPostponedError,
@@ -163,7 +165,8 @@ def format_email(event_type: str, detail: Mapping[str, Any], settings: Settings)
         f"Clusters: {console_url}#dashboards:name={settings.stack_name}-{region}\n"
         f"Runbook: {runbook_prefix}{detail['runbook']}"
     )
-    paragraphs = [summary, f"Run:\n{detail['command']}", links]
+    label = "For details, run" if event_type in (ADDRESS_MOVED, PROBLEM_RESOLVED) else "Run"
+    paragraphs = [summary, f"{label}:\n{detail['command']}", links]
     if event_type == PROBLEM_OPENED:
         silence_command = build_command(detail["key"], {"action": "silence"}, settings.cli_options)
         paragraphs.append(f"To silence this alert for a day:\n{silence_command}")

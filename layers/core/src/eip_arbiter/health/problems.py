@@ -50,6 +50,7 @@ from eip_arbiter.health.readiness import (
 )
 from eip_arbiter.health.remediation import (
     Repair,
+    build_node_diagnosis,
     build_split_brain_repair,
     explain_outage,
     find_failed_resources,
@@ -652,9 +653,10 @@ class _ProblemFinder:
             node = next(node for node in state.verified_nodes.values() if node.name == names[0])
             reason = unreachable_reason(context, node)
             repair = find_repair(context, node, Ec2Findings()) if reason else None
-            advice = f"{node.name} {reason}" if repair else f"run eip-agent doctor on {node.name}"
+            repair = repair or build_node_diagnosis(node)
+            details = [f"{node.name} {reason}"] if reason else []
             problem = self._build(
-                "quorum-device", "", message, advice, severity=WARNING, repair=repair
+                "quorum-device", "", message, *details, severity=WARNING, repair=repair
             )
             yield replace(problem, zone=node.zone if reason else "")
         # Only an active node's list counts, because a former node can have any configuration.
@@ -682,7 +684,7 @@ class _ProblemFinder:
         """
         context = health.context
         repair = find_repair(context, node, health.findings)
-        advice = f"run eip-agent doctor on {node.name} to see how to fix it"
+        advice = ""
         if unreachable_reason(context, node):
             fields["zone"] = node.zone
             fields["since_ms"] = node.report.sent_at_ms if node.report else 0
@@ -702,8 +704,13 @@ class _ProblemFinder:
         if wait := find_wait(context, node):
             details.append(wait.message)
             fields["wait_stage"] = wait.stage
-        elif not repair:
+        elif advice and not repair:
             details.append(advice)
+        elif not (
+            context.unsuitable_reason(node) or node.instance_id in health.findings.dry_run_errors
+        ):
+            # The fault is on the node. For a fault in EC2, the command is `eip-arbiter doctor`.
+            repair = repair or build_node_diagnosis(node)
         return self._build("node", node.instance_id, message, *details, repair=repair, **fields)
 
     def _build_for_unverified(self, context: RuleContext, node: Node) -> Problem:

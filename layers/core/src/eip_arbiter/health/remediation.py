@@ -102,9 +102,7 @@ def explain_outage(
     if wait := find_outage_wait(context, findings):
         messages.append(wait.message)
     elif holder and missing and missing.is_fault and not _find_node_command(context, holder):
-        messages.append(
-            f"To find the cause, run crm_resource --why and crm_simulate -Ls on {holder.name}"
-        )
+        messages.append(f"Look for the cause in the logs of Pacemaker on {holder.name}")
     return [*messages, *_explain_no_takeover(context, readiness)]
 
 
@@ -314,6 +312,11 @@ def find_repair(context: RuleContext, node: Node, findings: Ec2Findings) -> Repa
         return Repair(advice, f"aws ec2 create-tags {options}", needs_region=True)
     advice, command = _find_node_command(context, node) or ("", "")
     return Repair(f"{advice}. Fix this {_format_location(node)}", command) if command else None
+
+
+def build_node_diagnosis(node: Node) -> Repair:
+    """Return the command that shows how to fix a fault that the arbiter knows no repair for."""
+    return Repair(f"diagnose this {_format_location(node)}", "eip-agent doctor")
 
 
 def _find_node_command(context: RuleContext, node: Node) -> tuple[str, str] | None:

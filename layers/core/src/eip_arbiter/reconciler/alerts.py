@@ -196,7 +196,9 @@ def _update_cleared_problem(alert: AlertState, cluster: ClusterHealth, now_ms: i
         return alert, None
     duration = format_duration(alert.cleared_at_ms - alert.problem.since_ms)
     summary = f"occurred {alert.count} times" if is_flapping else f"lasted about {duration}"
-    details = f"The problem {summary}. Current status: {cluster.message}"
+    # The details of another problem would refer to a command that this alert does not have.
+    status = cluster.problems[0].message if cluster.problems else cluster.message
+    details = f"The problem {summary}. Current status: {status}"
     overrides = {"message": f"Resolved: {alert.problem.message}", "details": details}
     if reason := _explain_closure(alert.problem, cluster):
         overrides["message"] = f"Closed (not resolved): {alert.problem.message}"
