@@ -59,8 +59,17 @@ class _Operator:
 
 
 def follow_alerts_with_working_fencing(ctx: ProductionContext) -> None:
-    """Let fencing succeed with the emulator's usual delays."""
-    _expect_harmless_recovery(ctx, *_cut_power(ctx))
+    """Let fencing succeed with the usual delays, and start the fenced node as advised."""
+    operator, replicated = _cut_power(ctx)
+    _expect_harmless_recovery(ctx, operator, replicated)
+    recovered_at = time.monotonic()
+    operator.follow_alerts_until(
+        lambda: operator.has_read("start-instances"), "an alert advises starting the node"
+    )
+    ctx.wait(lambda: ctx.cluster.node(ctx.active).pids("pacemaker-contr"), "the node boots")
+    ctx.cluster.wait_online(seconds=ctx.timeout_seconds)
+    time.sleep(_OBSERVATION_SECONDS)
+    ctx.expect(not ctx.measure_gaps(recovered_at), "the node's return causes no gap")
 
 
 def follow_alerts_with_slow_fencing(ctx: ProductionContext) -> None:
@@ -100,9 +109,9 @@ def follow_alerts_with_denied_fencing(ctx: ProductionContext) -> None:
 def _cut_power(ctx: ProductionContext) -> tuple[_Operator, set[int]]:
     """Power off the active node. Return the operator, and the rows that the replica has."""
     operator, ctx.may_lose_writes = _Operator(ctx), True
+    ctx.power_off_active_node()
     replicated = set(ctx.service.read_stored_numbers(ctx.standby) or ())
     ctx.expect(replicated, "the replica has data")
-    ctx.power_off_active_node()
     return operator, replicated
 
 
