@@ -181,7 +181,7 @@ def test_timeline_lists_changes_in_order() -> None:
 def test_only_events_about_a_down_are_alerts(
     event_type: str, fields: dict[str, Any], expected: object
 ) -> None:
-    detail = {"kind": "down", "message": "DOWN: web", **fields}
+    detail = {"kind": "down", "message": "DOWN: web", "details": "", **fields}
     alert = parse_alert({"detail-type": event_type, "detail": detail}, 0)
     assert (alert and (alert.change, alert.is_confirmed)) == expected
 

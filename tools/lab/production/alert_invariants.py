@@ -40,12 +40,13 @@ class StatusSample:
 
 @dataclass(frozen=True)
 class Alert:
-    """A notification about a DOWN. The checks do not read its message."""
+    """A notification about a DOWN. The checks do not read its text."""
 
     at: float
     change: Literal["opened", "updated", "resolved"]
     is_confirmed: bool = True
     message: str = ""
+    details: str = ""
 
 
 @dataclass(frozen=True)

@@ -166,11 +166,10 @@ def parse_alert(event: Mapping[str, Any], at: float) -> Alert | None:
     event_type, detail = event["detail-type"], event["detail"]
     if event_type not in ("Problem Opened", "Problem Resolved") or detail["kind"] != "down":
         return None
-    message = detail["message"]
-    is_confirmed = _UNCONFIRMED_LABEL not in message
+    fields = _UNCONFIRMED_LABEL not in detail["message"], detail["message"], detail["details"]
     if event_type == "Problem Resolved":
-        return Alert(at, "resolved", is_confirmed, message)
-    return Alert(at, "updated" if detail.get("is_update") else "opened", is_confirmed, message)
+        return Alert(at, "resolved", *fields)
+    return Alert(at, "updated" if detail.get("is_update") else "opened", *fields)
 
 
 def parse_recoveries(

@@ -131,7 +131,9 @@ def _disable_during_down(ctx: ProductionContext, recorder: AlertRecorder) -> Non
     _open_down(ctx, recorder)
     with _disable_service(ctx, recorder):
         ctx.expect_eventually(lambda: not recorder.has_open_down(), "DOWN closes")
-        ctx.expect("disabled" in recorder.alerts[-1].message, "the alert states why DOWN closes")
+        details = recorder.alerts[-1].details
+        ctx.expect("disabled" in details, f"the alert states why DOWN closes: {details}")
+        _observe(ctx, _REPORT_SECONDS)
         _set_standby_mode(ctx, "off", ctx.standby)
 
 
