@@ -142,7 +142,7 @@ class TestDemo:
         eventually(lambda: before != browser.find_element(By.CSS_SELECTOR, ".eip"))
         assert browser.execute_script(focused_text_script) == f"Switch over to {standby}"
         ActionChains(browser).send_keys(Keys.ENTER).perform()
-        wait_for_text(browser, f"Switch over to {standby}?", f"is running on {active}")
+        wait_for_text(browser, f"Switch over to {standby}?", f"eip runs on {active}")
 
     def test_confirmation_keeps_dark_theme_and_has_touch_sized_buttons(
         self, demo: str, browser: Chrome
@@ -166,7 +166,7 @@ class TestDemo:
         active, standby = active_node(browser)
 
         press(browser, f"Switch over to {standby}")
-        wait_for_text(browser, f"Switch over to {standby}?", f"is running on {active}")
+        wait_for_text(browser, f"Switch over to {standby}?", f"eip runs on {active}")
         press(browser, "No")
         wait_for_text(browser, f"203.0.113.1 is on {active}")
         press(browser, f"Switch over to {standby}")
@@ -179,7 +179,12 @@ class TestDemo:
         )
 
         press(browser, f"Power off {standby}")
-        wait_for_text(browser, f"203.0.113.1 is on {active}", f"Power on {standby}", "R070")
+        wait_for_text(
+            browser,
+            f"203.0.113.1 is on {active}",
+            f"Power on {standby}",
+            f"Reason: {standby} stopped reporting",
+        )
         press(browser, f"Power on {standby}")
         wait_for_text(browser, "Failover: would work", f"Power off {standby}")
 

@@ -94,7 +94,7 @@ def test_api_function_accepts_requests_of_buttons(
         outcomes[request["action"]] = aws.functions.invoke(api_arn, payload.encode()).result[
             "outcome"
         ]
-    assert outcomes == {"pause": "paused", "switchover": "accepted"}
+    assert outcomes == {"silence": "ok", "pause": "paused", "switchover": "accepted"}
     offered_actions = re.findall(
         r'"action&quot;: &quot;(\w+)', invoke_widget(steady_cluster).replace("{&quot;", '"')
     )

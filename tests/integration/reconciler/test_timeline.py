@@ -47,10 +47,11 @@ def test_status_shows_roles_outage_age_and_timeline(
     status = local.query("status", cluster)
     with monkeypatch.context() as patch:
         patch.setattr("time.time", lambda: local.now_ms / 1000)
-        output.print_view(output.render_status(status))
+        output.print_view(output.render_status(status, verbose=True))
     printed = capsys.readouterr().out
-    assert re.search(r"\(eip\) +n1 +down 3 min", printed)
-    assert re.search(r"failed: eip +\S+1a +0\.3\.0\n.* standby +\S+1b +0\.3\.0", printed)
+    assert "/eip/down, for 3 min" in printed
+    assert re.search(r"n1 +\S+1a +failed: eip +[0-9.]+ .*\nn2 +\S+1b +standby ", printed)
+    assert printed.count("agent 0.3.0") == 2
     assert re.fullmatch(r"(?=.{72} )\.+_{3,4}X{1,2} now", printed.splitlines()[-1])
 
 

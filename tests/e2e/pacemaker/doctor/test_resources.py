@@ -136,7 +136,7 @@ def test_another_ip_resource_agent_is_a_failure(doctor: DoctorRunner, case: str)
     [(f"<primitive id='eip' {AWSEIP}/>", "n1", True), ("", "", True), ("", "n1", False)],
     ids=["old agent", "not created", "deleted"],
 )
-def test_doctor_advises_setup_instead_of_failing_unless_the_resource_was_deleted(
+def test_doctor_fails_only_for_the_missing_setup_unless_the_resource_was_deleted(
     doctor: DoctorRunner,
     monkeypatch: pytest.MonkeyPatch,
     resources: str,
@@ -145,7 +145,7 @@ def test_doctor_advises_setup_instead_of_failing_unless_the_resource_was_deleted
 ) -> None:
     monkeypatch.setattr(
         "eip_agent.tools.doctor.cluster.check_pacemaker",
-        lambda cib, view, _: check_pacemaker(cib, view, {"eip": holder}),
+        lambda cib, view, *_: check_pacemaker(cib, view, {"eip": holder}),
     )
     xml = build_cib(resources or build_dummy("app"), nodes={"n1": "", "n2": ""})
     # The test host has no AWS endpoints.
@@ -153,9 +153,9 @@ def test_doctor_advises_setup_instead_of_failing_unless_the_resource_was_deleted
     assert any(each.remediation == "Run: eip-agent setup" for each in findings) is needs_setup, (
         format_problems(findings)
     )
-    assert any(each.level == "failure" for each in findings) is not needs_setup, format_problems(
-        findings
-    )
+    failed = {each.check for each in findings if each.level == "failure"}
+    assert failed
+    assert (failed == {"Setup"}) is needs_setup, format_problems(findings)
 
 
 def test_ip_resource_from_a_template_is_recognized(doctor: DoctorRunner) -> None:

@@ -40,8 +40,3 @@ def test_banned_node_fails_only_if_no_other_node_can_take_over(
         attributes={"n3": f"standby={n3_standby}"},
     )
     assert [f.level for f in doctor.run(cib) if "n2 cannot take over" in f.message] == [level]
-
-
-def test_cluster_that_still_uses_awseip_fails(doctor: DoctorRunner) -> None:
-    cib = build_cib().replace("'eip-arbiter'", "'heartbeat'").replace("type='eip'", "type='awseip'")
-    assert [f.level for f in doctor.run(cib) if f.check == "Setup"] == ["failure"]
