@@ -24,7 +24,7 @@ OBSTACLES = {
     "failed group member": (
         "attrd_updater --name fail-count-app#start_0 --update INFINITY",
         "pcs resource cleanup app",
-        "app has failed",
+        "app failed on",
     ),
     "resource maintenance": (
         "pcs resource meta eip maintenance=true",
