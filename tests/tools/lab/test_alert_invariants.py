@@ -111,6 +111,11 @@ CASES = {
         build(119, 205, switchovers=[0]),
         "no_down_in_switchover",
     ),
+    "failed switchover": (
+        build(40, 205, switchovers=[0], aborts=[39]),
+        build(40, 205, switchovers=[0], aborts=[41]),
+        "no_down_in_switchover",
+    ),
     "status in a switchover": (
         build(130, 205, switchovers=[0], statuses=status(121, "down")),
         build(130, 205, switchovers=[0], statuses=status(10, "down")),
@@ -133,6 +138,7 @@ def test_check_rejects_only_the_wrong_record(name: str) -> None:
         ({"recoveries": [(0, 10), (15, 40)]}, 70),
         ({"recoveries": [(35, 200)]}, 30),
         ({"switchovers": [0]}, 150),
+        ({"switchovers": [0], "aborts": [25]}, 55),
         ({"unmonitored": [(0, 200)]}, 90),
         ({"unmonitored": [(0, 10)]}, 40),
         ({"unreachable": [(10, 50)]}, 80),
@@ -219,6 +225,7 @@ def test_only_aws_faults_make_the_arbiter_unreachable(
     ctx.cluster.powered_nodes, ctx.cluster.nodes_without_aws = powered.split(), set(blocked.split())
     ctx.aws.faults = FaultSwitch()
     ctx.aws.faults.set("error").clear()
+    ctx.aws.faults.set("error", operation="StopInstances")
     ctx.aws.faults.set("error", service=failed_service)
     recorder = AlertRecorder(ctx)
     recorder.sample_faults()

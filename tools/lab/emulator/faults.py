@@ -126,10 +126,10 @@ class FaultSwitch:
             self._faults.clear()
 
     def affects(self, service: str) -> bool:
-        """Return True if an active fault applies to any calls to a service."""
+        """Return True if an active fault applies to every operation of a service."""
         with self._lock:
             active = (f for f in self._faults if not f.ended.is_set() and f.remaining != 0)
-            return any(fnmatchcase(service, fault.service) for fault in active)
+            return any(f.operation == "*" and fnmatchcase(service, f.service) for f in active)
 
     def break_connections(self, principal: str) -> None:
         """Stop responding on all connections that `principal` currently has open."""

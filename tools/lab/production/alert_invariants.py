@@ -73,6 +73,7 @@ class AlertRecord:
         node_losses: When Pacemaker logged the loss of a node.
         recoveries: When Pacemaker was starting, stopping, promoting, demoting or fencing.
         switchovers: When an operator requested a switchover.
+        aborts: When an operator canceled a request, or a start or a promotion failed.
         deliberate_stops: When an operator had disabled the service.
         unreachable: When an injected fault made the arbiter unreachable.
         unmonitored: When no node had Pacemaker, an agent and access to AWS.
@@ -88,6 +89,7 @@ class AlertRecord:
     node_losses: Sequence[float] = ()
     recoveries: Sequence[Interval] = ()
     switchovers: Sequence[float] = ()
+    aborts: Sequence[float] = ()
     deliberate_stops: Sequence[Interval] = ()
     unreachable: Sequence[Interval] = ()
     unmonitored: Sequence[Interval] = ()
@@ -116,10 +118,11 @@ class AlertRecord:
             yield opened_at, inf
 
     def list_switchover_periods(self) -> Iterator[Interval]:
-        """Yield each switchover's grace period, which ends early if the client is served again."""
+        """Yield each switchover's grace period, which ends when it succeeds or is aborted."""
+        ends = [*self.aborts, *(gap.end for gap in self.gaps)]
         for at in self.switchovers:
-            served_at = min((gap.end for gap in self.gaps if gap.end > at), default=inf)
-            yield at, min(served_at, at + Limit.SWITCHOVER_WITHOUT_DOWN.seconds)
+            ended_at = min((end for end in ends if end > at), default=inf)
+            yield at, min(ended_at, at + Limit.SWITCHOVER_WITHOUT_DOWN.seconds)
 
     def add_limit(self, since: float, limit: Limit) -> float:
         """Return when a limit expires, not counting the stalls of the lab."""

@@ -38,6 +38,7 @@ _RESOLUTION_TIMEOUT_SECONDS = 90.0
 _UNCONFIRMED_LABEL = "DOWN (unconfirmed)"
 
 _FAILED_MONITOR = r"Result of monitor operation for \S+ on \S+: (?!ok|promoted|Cancelled)"
+_FAILED_START = r"Result of (start|promote) operation for \S+ on \S+: (?!ok)"
 _LOST_NODE = r"pacemaker-controld.* state is now lost"
 _RECOVERY_BEGINS = (
     r"executing - rsc:(\S+) action:(?:start|stop|promote|demote) "
@@ -64,6 +65,7 @@ class AlertRecorder:
         self.deliberate_stops: list[Interval] = []
         self._ctx, self._started_at, self._stalls = ctx, time.monotonic(), _get_stall_detector()
         self._switchovers: dict[str, float] = {}
+        self._cancellations: list[float] = []
         self._unreachable: list[tuple[float, bool]] = []
         self._unmonitored: list[tuple[float, bool]] = []
         ctx.aws.events.subscribe(self._on_event)
@@ -109,6 +111,7 @@ class AlertRecorder:
             node_losses=tuple(map(_parse_time, search(_LOST_NODE))),
             recoveries=parse_recoveries(recovery_lines, power_losses),
             switchovers=tuple(self._switchovers.values()),
+            aborts=(*self._cancellations, *map(_parse_time, search(_FAILED_START))),
             deliberate_stops=tuple(self.deliberate_stops),
             unreachable=tuple(find_intervals(self._unreachable)),
             unmonitored=tuple(find_intervals(self._unmonitored)),
@@ -125,12 +128,14 @@ class AlertRecorder:
             self.alerts.append(alert)
 
     def _on_invocation(self, invocation: Invocation) -> None:
-        if b"switchover" in invocation.payload:  # Avoid parsing every report.
-            request = json.loads(invocation.payload)
-            if request.get("action") == "switchover" and not request.get("dry_run"):
-                # The CLI polls for the result by repeating its request.
-                request_id = request.get("request_id", invocation.request_id)
-                self._switchovers.setdefault(request_id, time.monotonic() - invocation.seconds)
+        if b'"action"' not in invocation.payload:  # Avoid parsing every report.
+            return
+        request, at = json.loads(invocation.payload), time.monotonic() - invocation.seconds
+        if request.get("action") == "cancel":
+            self._cancellations.append(at)
+        elif request.get("action") == "switchover" and not request.get("dry_run"):
+            # The CLI polls for the result by repeating its request.
+            self._switchovers.setdefault(request.get("request_id", invocation.request_id), at)
 
 
 @contextlib.contextmanager
