@@ -65,6 +65,7 @@ def has_failure(cluster: RealCluster, node: str) -> bool:
     return view is not None and any(f.node == node for f in view.failures)
 
 
+@pytest.mark.timeout(300)  # The start alone takes a minute to fail.
 def test_start_that_failed_without_the_agent_succeeds_once_the_agent_runs(
     cluster: RealCluster,
 ) -> None:

@@ -103,6 +103,7 @@ def test_placement_check_fails_when_the_target_is_a_remote_node() -> None:
             "warning",
             "cannot determine whether n1 could take over eip: timeout",
         ),
+        (Placement(False, None, "", ReasonCode.BANNED_BY_CONSTRAINT), "warning", "another node"),
         (Placement(), "warning", "cannot determine"),
     ],
 )

@@ -120,7 +120,11 @@ def check_placement(  # noqa: PLR0911 - one return per outcome
     if placement.could_run is False:
         message = f"{node} cannot take over {resource}: {reason}"
         # A node that only provides quorum is excluded on purpose.
-        if placement.reason_code in _EXCLUSION_CODES and target != node and target in cluster_nodes:
+        is_excluded = placement.reason_code in _EXCLUSION_CODES
+        if is_excluded and target is None:
+            message += "; it is unknown whether another node can"
+            return warning(check, message, "Run the doctor on the other standby nodes.")
+        if is_excluded and target != node and target in cluster_nodes:
             return note(EXCLUDED_NODE_CHECK, f"{message}; the failover target is {target}")
         return failure(check, message, find_cause_remediation)
     if placement.could_run is None:
