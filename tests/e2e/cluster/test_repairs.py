@@ -51,6 +51,8 @@ def follow_alert(env: Environment, prefix: str, cause: str) -> str:
         (record,) = local.fleet.read_clusters([CLUSTER_ID])
         health = checker.check_record(record)
         for alert in update_alerts(health, CheckResult(), checker.clock() + 600_000)[1]:
+            if alert.detail["action"] == "status":
+                continue  # Pacemaker is still recovering, which the skipped grace period covers.
             if alert.detail["message"].startswith(prefix) and cause in alert.detail["details"]:
                 with suppress(EmailPostponedError):
                     return notifier.send(alert, EMAIL)
