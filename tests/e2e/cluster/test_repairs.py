@@ -60,7 +60,7 @@ def follow_alert(env: Environment, prefix: str, cause: str) -> str:
 
     env.cluster.wait_until(send_alert, f"an alert reports {prefix}: {cause}", 120)
     email = next(e for e in mailbox.receive() if e.subject.startswith(prefix) and cause in e.text)
-    assert email.node
+    assert email.node, email.text
     assert "doctor" not in email.text
     run_command(env, email.commands[0], email.node)
     return email.node
