@@ -59,7 +59,9 @@ def follow_alert(env: Environment, prefix: str, cause: str) -> str:
         return False
 
     env.cluster.wait_until(send_alert, f"an alert reports {prefix}: {cause}", 120)
-    email = next(e for e in mailbox.receive() if e.subject.startswith(prefix) and cause in e.text)
+    # The stack might have sent its own alert while Pacemaker was still recovering.
+    emails = (e for e in mailbox.receive() if not e.commands[0].startswith("eip-arbiter status"))
+    email = next(e for e in emails if e.subject.startswith(prefix) and cause in e.text)
     assert email.node, email.text
     assert "doctor" not in email.text
     run_command(env, email.commands[0], email.node)
