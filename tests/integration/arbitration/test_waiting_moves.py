@@ -59,6 +59,19 @@ def test_move_resumes_when_ec2_shows_the_previous_node_as_stopped(
     assert throttled_cluster.world.holder() == "n2"
 
 
+@pytest.mark.parametrize(("ec2_state", "location"), [("stopped", "n1"), ("terminated", "n2")])
+def test_move_waits_if_the_previous_node_could_have_restarted_without_reporting(
+    throttled_cluster: Cluster, local: LocalArbiter, ec2_state: str, location: str
+) -> None:
+    local.deliver(throttled_cluster.stands_by("n2"))
+    event_at_ms = local.now_ms
+    local.wait(60)
+    local.arbiter.on_instance_state(throttled_cluster.instance("n1"), ec2_state, event_at_ms)
+    assert throttled_cluster.world.holder() == location
+    local.deliver(throttled_cluster.claims("n2"))
+    assert throttled_cluster.world.holder() == "n2"
+
+
 def test_move_keeps_waiting_when_the_stopped_target_reports_an_unknown_state(
     throttled_cluster: Cluster, local: LocalArbiter
 ) -> None:

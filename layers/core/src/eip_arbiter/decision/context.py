@@ -546,7 +546,7 @@ class RuleContext:
 
         - The move's target has stopped the service.
         - A node that might have the IP might also be serving. A node is known to be idle only if
-          EC2 shows it as off, or if it has reported the resource as not running since the target's
+          it is certainly off, or if it has reported the resource as not running since the target's
           last report. That report must still be fresh, unless the node was in standby mode and so
           could not start the service by itself.
 
@@ -568,8 +568,7 @@ class RuleContext:
             node
             for node in self.possible_locations
             if not has_reported_stopped(node, target_reported_at_ms)
-            # An instance that is only stopping can still be serving.
-            and liveness.shutdown_state(node) not in ("stopped", "terminated")
+            and not liveness.is_certainly_off(node, self.now_ms)
         ]
         # If a node's last report is fresh and says "stopped" (0 means sent at any time), the node
         # blocks the move only until its next report. So prefer any other node: False sorts first.

@@ -43,6 +43,8 @@ from eip_arbiter.text import quote_untrusted
 
 CLAIMING_STATES = ("started", "starting")
 """The resource states in which a node claims the resource's IP."""
+MIN_RESTART_MS = 10_000
+"""Less time than a stopped instance needs to boot, join its cluster and start the service."""
 NOT_RUNNING_STATES = ("stopped", "failed")
 """The resource states in which a node is known not to run the resource."""
 PACEMAKER_RUNNING_STATES = ("online", "standby", "maintenance", "pending")
@@ -337,6 +339,17 @@ def shutdown_state(node: Node | None) -> str | None:
         or report.sent_at_ms - event.at_ms > MAX_REPORT_DELAY_MS
     )
     return None if is_running_again else event.state
+
+
+def is_certainly_off(node: Node, now_ms: int) -> bool:
+    """Return True if the instance is terminated, or stopped too recently to be serving again.
+
+    An instance that is only stopping can still be serving. The arbiter learns of a restart only
+    from the node's reports, so an older "stopped" event proves nothing while those cannot arrive.
+    """
+    state, event = shutdown_state(node), node.ec2_event
+    is_recent = event is not None and now_ms - event.at_ms < MIN_RESTART_MS
+    return state == "terminated" or (state == "stopped" and is_recent)
 
 
 # False positives.
