@@ -44,10 +44,16 @@ def check_target_is_unambiguous(
     """Check that no failover request is accepted for a name that two nodes report.
 
     The check uses the state that the arbiter had read. A node that takes the name later does not
-    change which node the operator meant.
+    change which node the operator meant. A terminated instance does not count, because its
+    replacement usually has the same name.
     """
     name = decision_state.nodes[target].name
-    matches = [i for i, node in decision_state.nodes.items() if node.report and node.name == name]
+    matches = [
+        instance_id
+        for instance_id, node in decision_state.nodes.items()
+        if node.report and node.name == name
+        if not (node.ec2_event and node.ec2_event.state in ("shutting-down", "terminated"))
+    ]
     return f"the accepted target {name} matches {matches}" if len(matches) > 1 else None
 
 
