@@ -28,7 +28,8 @@ def ctx() -> Iterator[OnCallContext]:
 def test_command_from_the_alert_ends_the_outage(ctx: OnCallContext) -> None:
     assert SUITE.run_scenario(ctx, "banned-standby").failures == []
     assert ctx.messages[0].startswith("email: DOWN: no node is serving web")
-    assert ctx.steps[0] == f"crm_resource --clear --resource eip --node {ctx.standby}"
+    changes = [step for step in ctx.steps if step.split()[1] not in ("doctor", "status")]
+    assert changes[0] == f"crm_resource --clear --resource eip --node {ctx.standby}"
 
 
 def test_pending_switchover_is_not_reported_as_an_outage(ctx: OnCallContext) -> None:

@@ -101,4 +101,4 @@ def test_every_field_of_a_check_result_has_a_stored_key() -> None:
     for codec in codecs:
         assert is_dataclass(codec._record_type)  # noqa: SLF001
         unstored = {field.name for field in fields(codec._record_type)} - set(codec._keys)  # noqa: SLF001
-        assert unstored <= {"silences", "revision"}  # These are separate attributes.
+        assert unstored <= {"silences", "move_emails", "revision"}  # These are separate attributes.

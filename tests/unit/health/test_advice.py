@@ -87,7 +87,7 @@ def test_progress_is_recorded_and_a_failure_updates_the_alert_once(first: dict[s
     [("", True), ("stopping", True), ("stopped", False), ("terminated", False)],
 )
 def test_alert_and_buttons_warn_unless_the_old_node_is_off(ec2_state: str, warns: bool) -> None:
-    target = n2(**LOST_N1, could_run=None)
+    target = n2(**LOST_N1, claim=7)
     cluster = assess(with_ec2_state(ec2_state, SILENT_N1) if ec2_state else SILENT_N1, target)
     problem, buttons = cluster.problems[0], Buttons("api", "widget", NOW)
     assert problem.command.endswith("--force")

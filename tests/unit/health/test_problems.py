@@ -103,6 +103,10 @@ DOWN = {
         assess(n1(ago_ms=35_000), n2(**LOST_N1, **BANNED)), FORCE,
         "n1 stopped reporting 35 s ago. n2 cannot run eip: Pacemaker reports “constraint cli-ban",
     ),
+    "holder dead, no forecast from the standby node": (
+        assess(n1(ago_ms=35_000), n2(**LOST_N1, could_run=None, next_node=None)), DOCTOR,
+        "n1 stopped reporting 35 s ago.",
+    ),
     "resource failed on both nodes": (
         assess(n1(state="failed", **FAILED), n2(**FAILED)), FORCE,
         "n1 cannot run eip: Pacemaker reports “app has failed (fail count 1)”. n2 cannot run",

@@ -198,3 +198,8 @@ def test_advice_for_a_silent_active_node_depends_on_what_its_peer_sees(
         n1(ago_ms=60_000), n2(service=RUNNING, peers_without_aws=without_aws)
     ).problems
     assert (problem.severity, problem.command) == ("warning", command)
+
+
+@pytest.mark.parametrize("state", ["starting", "stopping", "demoting"])
+def test_operation_in_progress_gets_no_advice_to_force_a_failover(state: str) -> None:
+    assert assess(n1(service=nginx(state)), n2()).problems[0].remediation == {"action": "status"}

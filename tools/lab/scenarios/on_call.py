@@ -110,7 +110,7 @@ class OnCallContext(RealContext):
 
         self.wait(poll, description)
 
-    def wait_for_email(self, detail_type: str, **fields: str) -> Email:
+    def wait_for_email(self, detail_type: str, **fields: object) -> Email:
         """Wait for an event with this type and these fields, and return the email about it."""
 
         def find_emails() -> list[Email]:
@@ -162,9 +162,11 @@ class OnCallContext(RealContext):
         self.steps.append(description)
         self.log(f"operator: {description}")
 
-    def run_suggested_command(self, alert_kind: str, *extra_arguments: str) -> None:
+    def run_suggested_command(
+        self, alert_kind: str, *extra_arguments: str, **fields: object
+    ) -> None:
         """Wait for an alert, and run the first command in its email where the email says."""
-        email = self.wait_for_email("Problem Opened", kind=alert_kind)
+        email = self.wait_for_email("Problem Opened", kind=alert_kind, **fields)
         command = email.commands[0]
         self.record_step(command.partition(" --stack")[0])
         if email.node:
@@ -200,6 +202,9 @@ def _ban_then_power_off(ctx: OnCallContext) -> None:
     ctx.power_off_active_node()
     ctx.measure_down_alert(Limit.DOWN_ALERT)
     ctx.run_suggested_command("down", "--yes")
+    if ctx.steps[-1].startswith(("eip-arbiter doctor", "eip-arbiter status")):
+        # The alert preceded the forecast that finds the ban, so an update has the repair.
+        ctx.run_suggested_command("down", "--yes", is_update=True)
     ctx.read_email_until(
         lambda: ctx.deployment.probe_client() == ctx.standby, "the command ends the outage"
     )

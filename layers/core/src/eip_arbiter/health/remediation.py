@@ -28,7 +28,7 @@ from eip_arbiter.health.readiness import (
     not_ready_reason,
     unreachable_reason,
 )
-from eip_arbiter.health.serving import is_recovering
+from eip_arbiter.health.serving import is_recovering, observe_service
 from eip_arbiter.health.waits import STUCK_STAGES, Wait, find_wait
 from eip_arbiter.ports import TAG_CLUSTER, UNAUTHORIZED
 from eip_arbiter.text import defang_links, join_names
@@ -150,11 +150,11 @@ def suggest_remediation(context: RuleContext, findings: Ec2Findings) -> dict[str
     if wait := find_outage_wait(context, findings):
         return {"action": "doctor" if wait.stage in STUCK_STAGES else "status"}
     nodes = [*standbys, context.holder] if context.holder else standbys
-    is_starting = is_recovering(context) or any(
-        context.resource_state(node) == "starting" and not unreachable_reason(context, node)
+    is_in_transition = is_recovering(context) or any(
+        observe_service(context, node).state in ("starting", "stopping", "demoting")
         for node in nodes
     )
-    if is_ip_misplaced or is_starting or context.request_address.request:
+    if is_ip_misplaced or is_in_transition or context.request_address.request:
         return {"action": "doctor" if is_ip_misplaced else "status"}
     # If Pacemaker keeps the IP on a node without its service, the predictions omit the stopped
     # resource. Nothing then shows that a forced failover would start it.
@@ -196,12 +196,12 @@ def _is_requesting_ip(context: RuleContext, node: Node) -> bool:
 
 
 def _is_free_to_take_over(context: RuleContext, node: Node) -> bool:
-    """Return True if the holder has left the partition and nothing holds the node back."""
+    """Return True if the holder has left the partition and no obstacle for the node is known."""
     report, holder, reported = node.report, context.holder, get_reported_resource(context, node)
     if report is None or holder is None or holder.name in report.members:
         return False
     is_held_back = reported.reason_code or _is_requesting_ip(context, node) or not report.quorate
-    return bool(reported.could_run) and not (is_held_back or not_ready_reason(context, node))
+    return reported.could_run is not False and not (is_held_back or not_ready_reason(context, node))
 
 
 def _can_force_failover(context: RuleContext, node: Node, findings: Ec2Findings) -> bool:
