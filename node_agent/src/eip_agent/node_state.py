@@ -178,11 +178,13 @@ class FencingProgress:
     Attributes:
         states: The value of `NodeReport.fencing`.
         unclean_at: By node name, when a poll last showed the node as unclean.
+        waiting_since: By node name, since when its fencing has been possible or in progress.
         past_events: The events that ended before their target last became unclean.
     """
 
     states: Mapping[str, str] = dataclasses.field(default_factory=dict)
     unclean_at: Mapping[str, float] = dataclasses.field(default_factory=dict)
+    waiting_since: Mapping[str, float] = dataclasses.field(default_factory=dict)
     past_events: frozenset[FenceEvent] = frozenset()
 
 

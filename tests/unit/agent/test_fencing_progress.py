@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from eip_agent.node_state import ClusterView, FencingProgress
 from eip_agent.pacemaker.crm_mon import parse_crm_mon
-from eip_agent.pacemaker.fencing_progress import FENCED_SECONDS, track_fencing
+from eip_agent.pacemaker.fencing_progress import FENCED_SECONDS, OVERDUE_SECONDS, track_fencing
 from eip_agent.tools.doctor.cluster import check_unclean_nodes
 
 
@@ -55,3 +55,13 @@ def test_doctor_names_the_unclean_node() -> None:
     (finding,) = check_unclean_nodes(poll("failed"))
     assert finding.level == "failure"
     assert "failed to fence n1" in finding.message
+
+
+def test_fencing_is_overdue_only_by_the_time_that_it_has_taken() -> None:
+    """The partition has no quorum at first. The node need not be lost, as after a failed stop."""
+    progress, states = FencingProgress(), []
+    attempt = poll("pending")
+    for step, view in enumerate([poll(), poll(), attempt, attempt, poll(unclean="false"), attempt]):
+        progress = track_fencing(progress, view, step * OVERDUE_SECONDS)
+        states.append(progress.states.get("n1"))
+    assert states == ["required", "required", "pending", "overdue", None, "pending"]

@@ -33,7 +33,8 @@ def fence(state: str, lost_for_ms: int = 30_000) -> dict[str, Any]:
         (IN_TOKEN_TIMEOUT, "waiting for Corosync's timeout", STATUS),
         (fence("required"), "waiting for the fencing of n1", STATUS),
         (fence("pending"), "is fencing n1", STATUS),
-        (fence("pending", 200_000), "has not finished fencing n1", HISTORY),
+        (fence("pending", 200_000), "is fencing n1", STATUS),
+        (fence("overdue"), "has not finished fencing n1", HISTORY),
         (fence("failed"), "failed to fence n1", HISTORY),
     ],
 )

@@ -8,13 +8,18 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from eip_contract.fencing import FAILED, FENCED, PENDING, REQUIRED
+from eip_contract.fencing import FAILED, FENCED, OVERDUE, PENDING, REQUIRED
 from eip_contract.report import MAX_NODES
 
 from eip_agent.node_state import ClusterView, FenceEvent, FencingProgress
 
 FENCED_SECONDS = 15.0
 """How long a node is reported as fenced. This covers the time until a poll shows the recovery."""
+OVERDUE_SECONDS = 180.0
+"""How long fencing can take before it is overdue.
+
+If EC2 denies its call, `fence_aws` waits until Pacemaker's timeout, which is often ten minutes.
+"""
 
 
 def track_fencing(previous: FencingProgress, view: ClusterView, now: float) -> FencingProgress:
@@ -27,11 +32,18 @@ def track_fencing(previous: FencingProgress, view: ClusterView, now: float) -> F
         if now - unclean_at < FENCED_SECONDS
     }
     events = view.fence_events - previous.past_events
+    waiting_since = {}
     for name in view.unclean:
         states[name] = _classify([event for event in events if event.target == name])
+        # A partition without quorum does not begin to fence.
+        if states[name] == PENDING or (states[name] == REQUIRED and view.membership.quorate):
+            waiting_since[name] = previous.waiting_since.get(name, now)
+            if now - waiting_since[name] >= OVERDUE_SECONDS:
+                states[name] = OVERDUE
     return FencingProgress(
         states=dict(sorted(states.items())[:MAX_NODES]),
         unclean_at={**previous.unclean_at, **dict.fromkeys(view.unclean, now)},
+        waiting_since=waiting_since,
         past_events=frozenset(
             event
             for event in view.fence_events

@@ -9,20 +9,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from eip_contract.fencing import FAILED, FENCED, PENDING, REQUIRED
+from eip_contract.fencing import FAILED, FENCED, OVERDUE, PENDING, REQUIRED
 
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import LastReport, Node
 from eip_arbiter.health.readiness import unreachable_reason
 
-COROSYNC, OVERDUE = "corosync", "overdue"
+COROSYNC = "corosync"
 STUCK_STAGES = (FAILED, OVERDUE)
 """The stages that probably do not end without an operator."""
-FENCING_OVERDUE_MS = 180_000
-"""How long after the loss of a node its fencing is overdue.
-
-If EC2 denies its call, `fence_aws` waits until Pacemaker's timeout, which is often ten minutes.
-"""
 MAX_COROSYNC_WAIT_MS = 300_000
 """After this time, Corosync's timeout no longer explains why an unreachable node is a member."""
 _MESSAGES = {
@@ -40,7 +35,7 @@ class Wait(NamedTuple):
     """A step that Pacemaker must complete before it recovers resources.
 
     Attributes:
-        stage: `COROSYNC`, `OVERDUE` or one of `FENCING_STATES`.
+        stage: `COROSYNC` or one of `FENCING_STATES`.
         node_name: The name of the lost or unclean node.
         witness: The node that has reported the wait.
     """
@@ -72,8 +67,7 @@ def _list_stages(report: LastReport) -> Iterator[tuple[str, str]]:
     for name, state in report.fencing.items():
         # A partition without quorum does not begin to fence, so it is waiting for quorum instead.
         if state in _MESSAGES and (state != REQUIRED or report.quorate):
-            is_late = report.suspects.get(name, 0) >= FENCING_OVERDUE_MS
-            yield name, OVERDUE if is_late and state in (PENDING, REQUIRED) else state
+            yield name, state
     for name, lost_for_ms in report.suspects.items():
         if name in report.members and lost_for_ms < MAX_COROSYNC_WAIT_MS:
             yield name, COROSYNC
