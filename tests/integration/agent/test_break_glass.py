@@ -57,6 +57,8 @@ RUNNING_ON_PEER = {
         ({2: True}, RUNNING_ON_PEER, "n2 is running eip now", f"{CLEAN_UP} && {MOVE}"),
         ({2: False}, {"resources__roles": {"eip": "starting"}}, "is powered off", CLEAN_UP),
         ({2: False}, {"membership__quorate": False}, "This node has no quorum", CLEAN_UP),
+        ({2: False}, RUNNING_ON_PEER, "n2 is powered off", f"{CLEAN_UP} && {MOVE}"),
+        ({2: True}, {"unclean": frozenset({"n3"})}, "must first fence n3", CLEAN_UP),
         ({2: False}, {"state": "standby"}, "Pacemaker state is standby", CLEAN_UP),
     ],
 )

@@ -343,7 +343,18 @@ def _describe_cluster(
             "This node has no quorum. If the other nodes are powered off, run "
             "`crm_attribute -n no-quorum-policy -v ignore`, and undo that when they return."
         )
-    if peer := _find_running_peer(view, resource):
+    if unclean := ", ".join(sorted(view.unclean)):
+        notes.append(
+            f"Do not run the steps yet: Pacemaker must first fence {unclean}. "
+            "If fencing fails, power off each such node, and only then run "
+            "`stonith_admin --confirm NODE`. Afterward, run `eip-agent break-glass` again."
+        )
+        return " ".join(notes)
+    peer = _find_running_peer(view, resource)
+    # Until Corosync's timeout, Pacemaker shows the resources of an unreachable node as started.
+    if peer and links.get(view.membership.node_ids.get(peer, 0)) is False:
+        notes.append(_describe_last_active_node(peer, is_reachable=False))
+    elif peer:
         notes.append(
             f"{peer} is running {resource} now. Make sure that a failover is necessary, because "
             "clients are not served between steps 1 and 2."
@@ -360,8 +371,8 @@ def _describe_cluster(
 def _describe_last_active_node(name: str, *, is_reachable: bool | None) -> str:
     """Return a note on whether Corosync can reach the node that last had the floating IP.
 
-    The caller has checked that Pacemaker does not show the resource on that node. `is_reachable` is
-    None if Corosync has no link status for the node.
+    If the node is reachable, the caller has checked that it does not run the resource.
+    `is_reachable` is None if Corosync has no link status for the node.
     """
     if is_reachable is None:
         return f"Corosync does not report whether {name} is reachable. Confirm that it is off."
