@@ -113,3 +113,22 @@ def test_split_brain_has_the_command_that_shows_the_links() -> None:
 def test_invalid_fencing_entry_does_not_drop_the_report() -> None:
     report = node_report(fencing={"n2": "failed", "n3": "newer", "a; b": "failed", "n4": []})
     assert parse_report(report.to_detail()).fencing == {"n2": "failed"}
+
+
+@pytest.mark.parametrize(
+    ("active", "stage", "advises_power_off"),
+    [
+        ({}, "", True),
+        ({}, "pending", False),
+        ({}, "failed", False),
+        ({"quorate": False, "quorum_mode": "majority"}, "", False),
+    ],
+)
+def test_split_brain_does_not_advise_powering_off_the_nodes_that_will_take_over(
+    active: dict[str, Any], stage: str, advises_power_off: bool
+) -> None:
+    cluster = assess(n1(**LOST_N2, **active), n2(**(fence(stage) if stage else LOST_N1)))
+    problem = cluster.problems[0]
+    assert (problem.kind, problem.wait_stage) == ("split-brain", stage)
+    assert ("power off" in problem.details) is advises_power_off
+    assert (problem.command == HISTORY) is (stage == "failed")

@@ -536,7 +536,7 @@ class _ProblemFinder:
             message = f"split-brain, {join_names(names)} cannot reach {holder.name}"
             details = [f"{holder.name} keeps the floating IP"]
             details += [wait.message] if (wait := find_wait(context)) else []
-            repair = build_split_brain_repair(holder)
+            repair = build_split_brain_repair(context, holder)
             # If another node has requested the IP, the time at which the arbiter refused that
             # request is used as the start of the split-brain. Otherwise, the start is unknown (0).
             refusal = context.address.replies.get(context.address.split_brain_claimant or "")
@@ -544,7 +544,10 @@ class _ProblemFinder:
                 "split-brain", "", message, *details, severity=WARNING, repair=repair
             )
             yield replace(
-                problem, since_ms=refusal.at_ms if refusal else 0, grace_ms=URGENT_GRACE_MS
+                problem,
+                since_ms=refusal.at_ms if refusal else 0,
+                grace_ms=URGENT_GRACE_MS,
+                wait_stage=wait.stage if wait else "",
             )
 
     def _check_holder(self, health: AddressHealth) -> Iterator[Problem]:

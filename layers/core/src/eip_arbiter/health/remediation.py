@@ -268,13 +268,19 @@ def _find_fencing_repair(wait: Wait) -> Repair | None:
     return Repair(advice, "stonith_admin --history '*' --verbose")
 
 
-def build_split_brain_repair(holder: Node) -> Repair:
-    """Return the command that shows which of Corosync's links are down."""
+def build_split_brain_repair(context: RuleContext, holder: Node) -> Repair:
+    """Return the command that shows why fencing is stuck, or which of Corosync's links are down."""
+    wait = find_wait(context)
+    if wait and (repair := _find_fencing_repair(wait)):
+        return repair
+    check = f"the network between the nodes {_format_location(holder)}"
     advice = (
         "if the nodes share or replicate data and none was fenced, power off the nodes that cannot "
-        f"reach {holder.name} before you repair the network. "
-        f"Check the network between the nodes {_format_location(holder)}"
+        f"reach {holder.name} before you repair the network. Check {check}"
     )
+    # If the holder is about to be fenced or has no quorum, only the other nodes can serve.
+    if (wait and wait.stage != FENCED) or context.is_in_minority(holder):
+        advice = f"check {check}"
     return Repair(advice, "corosync-cfgtool -s")
 
 
