@@ -31,4 +31,5 @@ def test_node_with_a_failure_takes_over_only_if_the_refusal_caused_it(
     assert health.context.holder
     assert predict_failover(health, health.context.holder)["to"] == target
     assert health.failover == ("yes" if target else "no")
+    assert health.describe_role(standby) == ("IP refused" if target else f"failed: {failed}")
     assert cluster.problems[0].kind == "split-brain"

@@ -211,7 +211,7 @@ class AddressHealth:
         The role is "active" for a node that runs the whole service, and "standby" for a node that
         could take over. Other nodes are "not reporting", "not ready", "not serving" their IP,
         "running without IP" or in "standby mode", or have a state and a resource as their role, as
-        in "failed: nginx" or "starting: eip".
+        in "failed: nginx" or "starting: eip". The losing node of a split-brain is "IP refused".
         """
         context, reported = self.context, readiness.get_reported_resource(self.context, node)
         if node.report is None or unreachable_reason(context, node):
@@ -220,7 +220,8 @@ class AddressHealth:
         if observed.state == RUNNING:
             return "active" if node is find_node_with_ip(context) else "running without IP"
         if reported.failed_resource:
-            return sanitize(f"failed: {reported.failed_resource}")
+            was_refused = readiness.was_refused_in_split_brain(context, node)
+            return "IP refused" if was_refused else sanitize(f"failed: {reported.failed_resource}")
         if self.is_stopped_on_purpose:
             observed = Observation(DISABLED, self.disabled_resource or "")
         if observed.state == DISABLED or reported.state in ("started", "starting", "failed"):

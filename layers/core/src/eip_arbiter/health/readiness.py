@@ -182,12 +182,17 @@ def _is_chosen_by_pacemaker(context: RuleContext, node: Node) -> bool:
     Pacemaker records a refused start as a failure, and so predicts that the node cannot run the
     resource. However, the node's agent clears that failure as soon as the holder fails.
     """
+    return context.is_claiming(node) or was_refused_in_split_brain(context, node)
+
+
+def was_refused_in_split_brain(context: RuleContext, node: Node) -> bool:
+    """Return True if the node's failure is only a start that the arbiter has refused."""
     reported = get_reported_resource(context, node)
     failed = context.state.addresses.get(reported.reason_subject)
     reply = failed.replies.get(node.instance_id) if failed else None
     was_refused = reply is not None and reply.reason == SPLIT_BRAIN
     has_failed = reported.reason_code is ReasonCode.RESOURCE_FAILED
-    return context.is_claiming(node) or (has_failed and was_refused)
+    return has_failed and was_refused
 
 
 def format_pacemaker_reason(reported: ResourceState) -> str:
