@@ -178,7 +178,7 @@ def test_timeline_lists_changes_in_order() -> None:
     ("event_type", "fields", "expected"),
     [
         ("Problem Opened", {}, ("opened", True)),
-        ("Problem Opened", {"message": "DOWN (unconfirmed): web"}, ("opened", False)),
+        ("Problem Opened", {"is_unconfirmed": True}, ("opened", False)),
         ("Problem Opened", {"is_update": True}, ("updated", True)),
         ("Problem Resolved", {}, ("resolved", True)),
         ("Problem Opened", {"kind": "node"}, None),

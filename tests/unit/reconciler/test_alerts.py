@@ -223,6 +223,7 @@ def test_open_outage_alert_is_sent_again_when_a_remediation_becomes_available() 
         "failover",
     ]
     assert [each.detail.get("is_update") for _, each in web.notifications] == [None, True]
+    assert [each.detail.get("is_unconfirmed") for _, each in web.notifications] == [True, None]
 
 
 def test_flapping_alert_resolves_after_its_problem_was_hidden_for_a_long_time() -> None:

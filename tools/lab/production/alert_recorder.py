@@ -34,8 +34,6 @@ _STATUS_INTERVAL_SECONDS = 3.0
 _FAULT_INTERVAL_SECONDS = 1.0
 # This includes a run of the reconciler, so that a late resolution differs from a missing one.
 _RESOLUTION_TIMEOUT_SECONDS = 90.0
-# Only the message tells an operator whether a DOWN is confirmed.
-_UNCONFIRMED_LABEL = "DOWN (unconfirmed)"
 
 _FAILED_MONITOR = r"Result of monitor operation for \S+ on \S+: (?!ok|promoted|Cancelled)"
 _FAILED_START = r"Result of (start|promote) operation for \S+ on \S+: (?!ok)"
@@ -171,7 +169,7 @@ def parse_alert(event: Mapping[str, Any], at: float) -> Alert | None:
     event_type, detail = event["detail-type"], event["detail"]
     if event_type not in ("Problem Opened", "Problem Resolved") or detail["kind"] != "down":
         return None
-    fields = _UNCONFIRMED_LABEL not in detail["message"], detail["message"], detail["details"]
+    fields = not detail.get("is_unconfirmed"), detail["message"], detail["details"]
     if event_type == "Problem Resolved":
         return Alert(at, "resolved", *fields)
     return Alert(at, "updated" if detail.get("is_update") else "opened", *fields)

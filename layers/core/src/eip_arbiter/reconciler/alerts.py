@@ -172,6 +172,8 @@ def _update_active_problem(
         details += f" This problem has occurred {alert.count} times, so the alert stays open until"
         details += f" the problem has been clear for {format_duration(FLAP_RESOLVE_DELAY_MS)}."
     fields: dict[str, object] = {"details": details.strip()}
+    if problem.is_unconfirmed:
+        fields["is_unconfirmed"] = True
     if alert.notified_severity and problem.kind == "down":
         fields |= {"message": f"Update: {problem.message}", "is_update": True}
     alert = replace(alert, notified_severity=problem.severity, notified_at_ms=now_ms)
