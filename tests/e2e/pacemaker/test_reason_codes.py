@@ -67,3 +67,23 @@ def test_standby_mode_after_a_failure_names_the_failed_resource(
     text = cib(resources, nodes={"n1": op_history("eip"), "n2": failure})
     result = OfflineCluster(tmp_path, monkeypatch).predict(text)
     assert (result.reason_code, result.reason_subject) == (ReasonCode.RESOURCE_FAILED, "db")
+
+
+@pytest.mark.parametrize("score", ["-INFINITY", "-50"])
+@pytest.mark.parametrize(
+    "code", [ReasonCode.NODE_STANDBY, ReasonCode.RESOURCE_FAILED, ReasonCode.BANNED_BY_COMMAND]
+)
+def test_reason_that_force_overrides_does_not_hide_a_permanent_ban(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, code: ReasonCode, score: str
+) -> None:
+    text = CIBS[code].replace("<constraints>", "<constraints>" + BAN.replace("-INFINITY", score))
+    result = OfflineCluster(tmp_path, monkeypatch).predict(text)
+    assert result.reason_code is (ReasonCode.BANNED_BY_CONSTRAINT if score == "-INFINITY" else code)
+
+
+def test_permanent_ban_does_not_hide_maintenance_mode(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    text = cib(EIP, options="maintenance-mode=true", constraints=BAN)
+    result = OfflineCluster(tmp_path, monkeypatch).predict(text)
+    assert result.reason_code is ReasonCode.MAINTENANCE_MODE

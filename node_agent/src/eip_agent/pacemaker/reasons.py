@@ -85,6 +85,23 @@ def explain_stopped(status: ET.Element, name: str, node: str) -> Reason:
     return next(reasons, default)
 
 
+def find_permanent_ban(cib: ET.Element, status: ET.Element, name: str, node: str) -> Reason | None:
+    """Return the reason if a constraint such as `avoids` always keeps a resource off a node.
+
+    A rule does not count, because it can stop matching, for example when standby mode ends.
+    """
+    ban_ids = {
+        constraint.get("id")
+        for constraint in cib.iterfind(".//rsc_location[@node]")
+        if parse_score(constraint.get("score", "0")) <= parse_score("-INFINITY")
+        if constraint.get("role", "Started") == "Started"
+    }
+    top_level = find_top_level(status, name)
+    reasons = () if top_level is None else _find_resource_reasons(status, top_level, node)
+    bans = (reason for reason in reasons if reason.code is ReasonCode.BANNED_BY_CONSTRAINT)
+    return next((ban for ban in bans if ban.subject in ban_ids), None)
+
+
 def _find_node_reasons(status: ET.Element, node: str) -> Iterator[Reason]:
     """Yield the reasons why a node would start no resources at all, cluster-wide reasons first."""
     for option, code in _REASON_BY_CLUSTER_OPTION.items():

@@ -48,13 +48,19 @@ from eip_agent.pacemaker.crm_mon import (
 )
 from eip_agent.pacemaker.forecast.fencing import FencingForecast
 from eip_agent.pacemaker.forecast.simulation import Scenario, Simulation
-from eip_agent.pacemaker.reasons import explain_failed_start, explain_stopped
+from eip_agent.pacemaker.reasons import explain_failed_start, explain_stopped, find_permanent_ban
 from eip_agent.pacemaker.service_graph import ServiceGraph
 from eip_agent.report_rules import to_report_text
 from eip_agent.system import CommandError, check_command
 
 _MAX_FAILED_STARTS_TESTED = 4
 """Limits the extra simulations that identify which failed start blocks a resource."""
+_CLEARED_BY_FORCE = (
+    ReasonCode.NODE_STANDBY,
+    ReasonCode.RESOURCE_FAILED,
+    ReasonCode.BANNED_BY_COMMAND,
+)
+"""These reasons must not hide a permanent ban, on which a forced failover would then fail."""
 _NO_NODE = ""
 """The value of `Placement.next_node` if no node would take over. None means unknown."""
 
@@ -182,6 +188,10 @@ class _PlacementForecast:
         reasons = {resource: explain_stopped(self._status, resource, node) for resource in stopped}
         # Prefer a specific reason to the generic LEFT_STOPPED. In `min`, False sorts before True.
         cause = min(stopped, key=lambda resource: reasons[resource].code is ReasonCode.LEFT_STOPPED)
+        for resource in stopped if reasons[cause].code in _CLEARED_BY_FORCE else ():
+            if ban := find_permanent_ban(self._cib.root, self._status, resource, node):
+                cause, reasons[resource] = resource, ban
+                break
         top_level = find_top_level(self._status, cause)
         if top_level is None or top_level is find_top_level(self._status, name):
             return False, reasons[cause]
