@@ -202,6 +202,7 @@ class ClusterView:
         has_services: Whether this node runs any resource that its peer could start too.
         membership: The cluster's nodes and quorum.
         resources: The cluster's resources.
+        may_fence: False if fencing is known to be disabled, or if the poll has failed.
         unclean: The nodes that Pacemaker must fence. It is empty if fencing is disabled.
         fence_events: The recorded attempts to power off or reboot a node.
     """
@@ -214,6 +215,7 @@ class ClusterView:
     has_services: bool = False
     membership: Membership = Membership()
     resources: ResourceStatus = ResourceStatus()
+    may_fence: bool = False
     unclean: frozenset[str] = frozenset()
     fence_events: frozenset[FenceEvent] = frozenset()
 

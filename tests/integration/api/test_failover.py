@@ -312,3 +312,15 @@ def test_dry_run_warns_if_the_target_has_lost_an_active_node_that_is_not_off(
     local.deliver(web.stands_by("n2", lost=("n1",)))
     (warning,) = local.request_failover(web, force=force, dry_run=True)["warnings"]
     assert warning["code"] == "not_powered_off"
+
+
+@pytest.mark.parametrize("force", [False, True])
+def test_running_service_is_not_moved_until_another_node_is_fenced(
+    web: Cluster, local: LocalArbiter, force: bool
+) -> None:
+    local.deliver(web.stands_by("n2", fencing={"n3": "pending"}))
+    with pytest.raises(RefusedError, match="fenced n3"):
+        local.request_failover(web, force=force, dry_run=True)
+    for fencing in ({"n3": "fenced"}, {"n1": "pending"}):
+        local.deliver(web.stands_by("n2", fencing=fencing))
+        assert local.request_failover(web, force=force, dry_run=True)["outcome"] == "would-move"

@@ -129,6 +129,7 @@ def parse_crm_mon(text: str, node_name: str, watched: Iterable[str]) -> ClusterV
         has_services=any(_is_service_on(each, local_name) for each in root.iter("resource")),
         membership=membership,
         resources=_parse_resources(root, local_name, membership.node_ids, watched),
+        may_fence=not is_fencing_disabled(root),
         unclean=frozenset(
             name
             for name, node in valid_nodes.items()

@@ -286,3 +286,26 @@ def test_forced_request_does_not_move_a_running_service_to_a_red_node_without_a_
 
     assert BAN not in commands
     assert progress.startswith("failed: the node's health is red")
+
+
+N3_UNREACHABLE: dict[str, Any] = {
+    "pacemaker__membership__members": ("n1", "n2", "n3"),
+    "pacemaker__membership__node_ids": {"n1": 1, "n2": 2, "n3": 3},
+    "history__seen_nodes": frozenset({"n2", "n3"}),
+    "corosync__links": {2: True, 3: False},
+}
+
+
+@pytest.mark.parametrize(
+    ("changes", "commands"),
+    [
+        ({"pacemaker__unclean": frozenset({"n3"})}, []),
+        ({"pacemaker__unclean": frozenset({"n2"})}, [BAN]),
+        ({**N3_UNREACHABLE, "pacemaker__may_fence": True}, []),
+        (N3_UNREACHABLE, [BAN]),
+    ],
+)
+def test_running_service_is_not_stopped_while_another_node_must_be_fenced(
+    changes: dict[str, Any], commands: list[str]
+) -> None:
+    assert run_steps(state_with_request(**changes))[0] == commands

@@ -30,6 +30,7 @@ import contextlib
 from dataclasses import dataclass, replace
 from typing import Any
 
+from eip_contract.fencing import FENCED
 from eip_contract.report import ReasonCode
 
 from eip_arbiter.api.requests import (
@@ -62,6 +63,7 @@ from eip_arbiter.health import outages, readiness
 from eip_arbiter.health.move_warnings import list_move_warnings, list_power_off_warnings
 from eip_arbiter.health.problems import describe_progress
 from eip_arbiter.ports import Ec2Error, StoreError
+from eip_arbiter.text import join_names
 
 REQUEST_TIMEOUT_MS = 600_000
 """How long a failover request can stay pending. A large database can take minutes to stop."""
@@ -398,6 +400,7 @@ def _check_failover(move: _Move, expected_holder: str) -> None:
         raise RefusedError(f"{target.name} {reason}, so it cannot take over; {hint}")
     for ip_context in map(context.for_address, context.group):
         _check_configuration(ip_context, target)
+    _check_fencing(context, target)
     if move.force:
         return
     # When the arbiter refuses a claim, the service fails to start and Pacemaker bans the node. The
@@ -420,6 +423,19 @@ def _check_configuration(context: RuleContext, target: Node) -> None:
     if change and not is_temporary and (reason := readiness.cannot_run_reason(context, target)):
         hint = f"even a forced failover does not override that, so {change} first"
         raise RefusedError(f"{target.name} {reason}; {hint}")
+
+
+def _check_fencing(context: RuleContext, target: Node) -> None:
+    """Refuse to move a running service while the target's partition must fence another node."""
+    report, holder = target.report, context.holder
+    if not (report and holder and holder.name in report.members and context.is_claiming(holder)):
+        return
+    unclean = sorted(name for name, state in report.fencing.items() if state != FENCED)
+    if unclean and holder.name not in unclean and holder is not target:
+        raise RefusedError(
+            f"Pacemaker would stop the service on {holder.name}, but cannot start it until it has "
+            f"fenced {join_names(unclean)}; try again after fencing has succeeded"
+        )
 
 
 def _check_manual_move(context: RuleContext, move: _Move) -> None:

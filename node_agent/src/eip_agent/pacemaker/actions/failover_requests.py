@@ -27,7 +27,7 @@ from eip_contract.vote import REFUSED
 
 from eip_agent.log import Logger
 from eip_agent.node_state import NodeState, ResourceStatus
-from eip_agent.ownership import get_resource_state, is_view_current
+from eip_agent.ownership import find_lost_peers, get_resource_state, is_view_current
 from eip_agent.pacemaker.actions.cib_writer import CibWriter, DcState
 from eip_agent.pacemaker.actions.move_bans import Move, MoveBans, find_failed_start
 from eip_agent.pacemaker.crm_mon import parse_crm_mon
@@ -187,7 +187,8 @@ class FailoverRequests:
         if _find_banned_nodes(snapshot, service) or self._writer.must_wait(change):
             request.ready_at = request.last_activity_at = now
             return ""
-        if blocker := _find_service_blocker(snapshot, address, request.ready_at):
+        blocker = _find_fencing_blocker(snapshot, address.resource)
+        if blocker := blocker or _find_service_blocker(snapshot, address, request.ready_at):
             return blocker if _has_timed_out(snapshot, request) else ""
         if address.request_force and request.force_commands is None:
             request.force_commands = _build_force_commands(snapshot, service)
@@ -359,6 +360,19 @@ def _find_connection_blocker(snapshot: NodeState, ready_at: float) -> str:
         return "cannot reach AWS"
     if not is_view_current(snapshot) or snapshot.poll.read_at < ready_at:
         return "cannot read the Pacemaker status"
+    return ""
+
+
+def _find_fencing_blocker(snapshot: NodeState, resource: str) -> str:
+    """Return why the move of a running resource must wait for fencing, or "".
+
+    Pacemaker would stop the resource immediately, but start it only after fencing has succeeded.
+    """
+    to_fence = snapshot.pacemaker.unclean
+    if snapshot.pacemaker.may_fence:  # These members become unclean after Corosync's timeout.
+        to_fence |= find_lost_peers(snapshot).intersection(snapshot.membership.members)
+    if to_fence and snapshot.resources.running_on.get(resource, frozenset()) - to_fence:
+        return f"Pacemaker must first fence {', '.join(sorted(to_fence))}"
     return ""
 
 
