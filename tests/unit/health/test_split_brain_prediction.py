@@ -33,3 +33,9 @@ def test_node_with_a_failure_takes_over_only_if_the_refusal_caused_it(
     assert health.failover == ("yes" if target else "no")
     assert health.describe_role(standby) == ("IP refused" if target else f"failed: {failed}")
     assert cluster.problems[0].kind == "split-brain"
+
+
+def test_no_node_takes_over_while_fencing_fails() -> None:
+    active = n1(members=("n1",))
+    (health,) = assess(active, n2(members=("n2",), fencing={"n1": "failed"})).addresses
+    assert (health.failover, predict_failover(health, active)["to"]) == ("no", None)

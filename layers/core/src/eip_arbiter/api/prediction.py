@@ -17,6 +17,7 @@ from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import ClusterState, Decision, Grant, Node
 from eip_arbiter.health.problems import AddressHealth
 from eip_arbiter.health.readiness import cannot_run_reason, list_standby_nodes, unreachable_reason
+from eip_arbiter.health.waits import describe_stuck_fencing
 
 
 def predict_failover(health: AddressHealth, failed_node: Node) -> dict[str, Any]:
@@ -44,6 +45,8 @@ def predict_failover(health: AddressHealth, failed_node: Node) -> dict[str, Any]
     reasons = [f"{context.state.cluster_id} is paused"] if context.is_paused else []
     reasons += filter(None, [readiness.reason, health.outage.reason if health.outage else ""])
     reasons += [f"{context.node_name(node_id)} {node_reasons[node_id]}" for node_id in unready_ids]
+    if stuck := describe_stuck_fencing(context):
+        target_id, reasons = None, [stuck, *reasons]
     # The message starts with the result, which matters most. If the IP would move, the result names
     # the target. Otherwise, it gives the first reason. If there are no reasons, it is the rule's
     # own message, which might say that an earlier move must finish first.

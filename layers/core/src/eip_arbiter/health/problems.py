@@ -69,7 +69,7 @@ from eip_arbiter.health.serving import (
     list_service_resources,
     observe_service,
 )
-from eip_arbiter.health.waits import find_wait
+from eip_arbiter.health.waits import describe_stuck_fencing, find_wait
 from eip_arbiter.text import build_command, format_age, format_deadline, join_names, sanitize
 
 URGENT_GRACE_MS = 20_000
@@ -241,6 +241,7 @@ class AddressHealth:
             or self.interruption
             or len(self.running_nodes) > 1
             or find_duplicate(self.context)
+            or describe_stuck_fencing(self.context)
         ):
             return "no"
         # The prediction is unreliable while an operator's failover request is moving the service.

@@ -62,6 +62,12 @@ def find_wait(context: RuleContext, node: Node | None = None) -> Wait | None:
     return min(waits, key=lambda wait: list(_MESSAGES).index(wait.stage), default=None)
 
 
+def describe_stuck_fencing(context: RuleContext) -> str | None:
+    """Return a message if failed or overdue fencing would hold up a failover, or else None."""
+    wait = find_wait(context)
+    return wait.message if wait and wait.stage in STUCK_STAGES else None
+
+
 def _list_stages(report: LastReport) -> Iterator[tuple[str, str]]:
     """Yield a (node name, stage) pair for each wait that a report shows."""
     for name, state in report.fencing.items():
