@@ -132,3 +132,9 @@ def test_split_brain_does_not_advise_powering_off_the_nodes_that_will_take_over(
     assert (problem.kind, problem.wait_stage) == ("split-brain", stage)
     assert ("power off" in problem.details) is advises_power_off
     assert (problem.command == HISTORY) is (stage == "failed")
+
+
+def test_failed_fencing_after_a_failed_stop_is_investigated_on_the_peer() -> None:
+    fencing = {"n1": "failed"}
+    problem = assess(n1(state="failed", fencing=fencing), n2(fencing=fencing)).problems[0]
+    assert "as root on n2" in problem.details

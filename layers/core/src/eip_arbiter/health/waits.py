@@ -59,7 +59,12 @@ def find_wait(context: RuleContext, node: Node | None = None) -> Wait | None:
         for name, stage in _list_stages(witness.report)
         if node is None or name == node.name
     )
-    return min(waits, key=lambda wait: list(_MESSAGES).index(wait.stage), default=None)
+    return min(waits, key=_get_rank, default=None)
+
+
+def _get_rank(wait: Wait) -> tuple[bool, int]:
+    """Prefer a peer's report, because operators must not be sent to a node that is being fenced."""
+    return wait.witness.name == wait.node_name, list(_MESSAGES).index(wait.stage)
 
 
 def describe_stuck_fencing(context: RuleContext) -> str | None:
