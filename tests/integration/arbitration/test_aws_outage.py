@@ -72,7 +72,8 @@ def test_failover_request_is_refused_with_the_reason_if_the_table_is_unavailable
     fault = aws.faults.set("throttle", principal="Api", service="dynamodb")
     reason = assert_refused(cluster.call_api("failover", target="n2"))
     assert reason.startswith("cannot read the cluster state: ")
-    assert reason.endswith("; nothing was done")
+    assert "; nothing was done. " in reason
+    assert reason.endswith("sudo eip-agent break-glass")
     assert "ThrottlingException" in reason
     fault.clear()
     assert (cluster.world.holder(), cluster.address.request) == ("n1", None)

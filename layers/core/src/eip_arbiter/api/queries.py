@@ -228,7 +228,8 @@ def run_doctor(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     cluster = deps.checker.check_cluster(state, result)
     # Each check is a tuple of a name, whether the check passed, and a message.
     checks = [(item.kind, False, item.full_message) for item in cluster.problems]
-    checks += _check_node_tags(state, result)
+    tag_checks = list(_check_node_tags(state, result))
+    checks += tag_checks
     if budget.error_code:
         checks.append(("ec2", False, f"Some EC2 checks did not complete: {budget.error_code}."))
     checks += [("routes", ok, message) for message, ok in route_checks]
@@ -240,7 +241,9 @@ def run_doctor(deps: Dependencies, payload: Payload) -> dict[str, Any]:
             if not health.outage:
                 checks.append(("takeover", health.failover == "yes", prediction["message"]))
     checks += _list_passed_checks(cluster, state, scan, has_ec2_results=not budget.error_code)
-    failures = [message for _, ok, message in checks if not ok]
+    # The check of the nodes' tags ends with a command, so no other message may follow it.
+    ordered = sorted(checks, key=lambda check: check in tag_checks)
+    failures = [message for _, ok, message in ordered if not ok]
     return {
         "outcome": "problems" if failures else "ok",
         **{name: format_summary(cluster)[name] for name in ("cluster", "severity", "problems")},
