@@ -19,8 +19,9 @@ APP = build_dummy("app")
         (build_eip() + APP, "warning", "setup --with app"),
         (f"{build_eip()}<group id='g'>{APP}</group>", "warning", "setup --with g"),
         (IN_GROUP + build_dummy("backup"), "ok", "eip, app"),
+        (build_eip("eip-agent-standalone=true") + APP, "note", "no service"),
     ],
-    ids=["only the IP", "clone", "untied primitive", "untied group", "tied"],
+    ids=["only the IP", "clone", "untied primitive", "untied group", "tied", "standalone"],
 )
 def test_ip_without_a_service_is_a_warning_only_if_there_is_a_candidate(
     doctor: DoctorRunner, resources: str, level: str, text: str

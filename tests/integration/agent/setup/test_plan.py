@@ -343,6 +343,12 @@ def test_standalone_ip_does_not_join_unrelated_group_named_service() -> None:
     assert "group add service" not in commands
 
 
+@pytest.mark.parametrize("existing", ["", make_resource("vip", "eip")], ids=["new", "set up"])
+def test_ip_is_marked_as_standalone_only_on_request(existing: str) -> None:
+    assert "eip-agent-standalone" in plan_join(existing + APP, service="none")
+    assert "eip-agent-standalone" not in plan_join(existing)
+
+
 def test_colocation_in_resource_set_is_not_duplicated() -> None:
     members = '<resource_set><resource_ref id="vip"/><resource_ref id="app"/></resource_set>'
     constraint = f'<rsc_colocation id="c" score="INFINITY">{members}</rsc_colocation>'

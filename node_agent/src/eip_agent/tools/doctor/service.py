@@ -9,7 +9,7 @@ from eip_agent.pacemaker.service_graph import ServiceGraph
 from eip_agent.tools.doctor.findings import Finding, note, ok, warning
 from eip_agent.tools.setup.add_resources import list_service_candidates
 from eip_agent.tools.setup.configuration import Configuration
-from eip_agent.tools.setup.resource_xml import ARBITER_AGENT
+from eip_agent.tools.setup.resource_xml import ARBITER_AGENT, is_standalone
 
 _IP_AGENTS = (ARBITER_AGENT, "IPaddr2", "awsvip")
 """The resource agents that only provide an IP address, and so serve no clients."""
@@ -29,7 +29,7 @@ def check_service_resources(cib: Cib, ip: str) -> Iterator[Finding]:
     untied = [
         name for name in list_service_candidates(config) if tied.isdisjoint(graph.expand(name))
     ]
-    if not untied:
+    if not untied or is_standalone(config.find(ip)):
         yield note(check, f"{ip} has no service in Pacemaker, so only the IP is checked and moved")
         return
     message = f"no service is tied to {ip}, so {', '.join(untied)} can run on a node without the IP"
@@ -38,4 +38,6 @@ def check_service_resources(cib: Cib, ip: str) -> Iterator[Finding]:
     # Setup adds the order too, but does not change the constraints of a resource that it converted.
     if config.is_new(ip):
         remediation += f" Once both are on one node, run: eip-agent setup --with {name}"
+    if config.get_type(ip) == ARBITER_AGENT:
+        remediation = f"If {ip} needs no service, run `eip-agent setup --with none`. {remediation}"
     yield warning(check, message, remediation)

@@ -23,12 +23,14 @@ from eip_agent.tools.setup.resource_xml import (
     LOCAL_META,
     NEW_RESOURCE_META,
     PROMOTION_ORDER_PREFIX,
+    STANDALONE_ATTRIBUTE,
     STOCK_AGENTS,
     convert_to_arbiter_resource,
     find_referenced_ids,
     get_parameters,
     get_route_tables,
     is_promotable,
+    is_standalone,
 )
 from eip_agent.tools.setup.shell import Command, build_replace_command
 
@@ -261,6 +263,17 @@ def create_alert(config: Configuration) -> Iterator[Command]:
     if not config.find_alerts():
         _check_id_unused(config, "eip-agent")
         yield config.build_command("create_alert", path=ALERT_AGENT)
+
+
+def mark_standalone(config: Configuration, requested_service: str | None) -> Iterator[Command]:
+    """Yield the commands that record an explicit `--with none`.
+
+    If setup merely finds no service, nothing is recorded, because a service might be added later.
+    """
+    for name in _select_arbiter_resources(config, config.resources):
+        if requested_service == NO_SERVICE and not is_standalone(config.find(name)):
+            setting = ["--set-parameter", STANDALONE_ATTRIBUTE, "--parameter-value", "true"]
+            yield ["crm_resource", "--resource", name, "--meta", *setting]
 
 
 def needs_placement(config: Configuration, service: str) -> bool:

@@ -34,6 +34,7 @@ from eip_agent.tools.setup.add_resources import (
     create_alert,
     create_promotion_orders,
     detect_service,
+    mark_standalone,
     needs_placement,
     predict_missing_orders,
     resolve_service,
@@ -188,6 +189,7 @@ class Planner:
         # An IP resource that needs no other change can get its missing settings from any node.
         complete = [name for name in config.resources if name not in (*pending, *selected)]
         changes = list(add_resources(selection, service, complete))
+        changes += mark_standalone(selection, self.arguments.service)
         other_orders = find_missing_orders(config.cib, complete)
         changes += create_promotion_orders(config, other_orders)
         notes = map(_describe_order, [*predict_missing_orders(selection, service), *other_orders])
@@ -267,6 +269,7 @@ class Planner:
             *create_promotion_orders(config, orders),
             *update_group_blocking(config),
             *split_local_orders(config),
+            *mark_standalone(config, self.arguments.service),
         ]
         if commands:
             # A change to the CIB would abort a move that is in progress.

@@ -26,6 +26,9 @@ The value is Base64-encoded XML. It is stored in the CIB so that any node can re
 CREATED_ATTRIBUTE = "eip-agent-created"
 """The meta attribute that marks a local resource as setup's own, which `--leave` may delete."""
 
+STANDALONE_ATTRIBUTE = "eip-agent-standalone"
+"""The meta attribute that records `--with none`, so that the doctor expects no service."""
+
 ID_PREFIX = "eip-agent-"
 """The start of the ID of each attribute, attribute set or order that setup adds to resources.
 
@@ -64,6 +67,11 @@ def is_promotable(resource: ET.Element) -> bool:
         return any(part.get("promoted-max", part.get("masters", "0")) != "0" for part in resource)
     promotable = get_values(resource, "meta_attributes").get("promotable", "").lower()
     return resource.tag == "master" or (resource.tag == "clone" and promotable in TRUE_VALUES)
+
+
+def is_standalone(primitive: ET.Element | None) -> bool:
+    """Return True if the operator has stated that a floating IP's resource needs no service."""
+    return get_values(primitive, "meta_attributes").get(STANDALONE_ATTRIBUTE) == "true"
 
 
 def get_route_tables(address: Mapping[str, Any]) -> list[str]:
@@ -146,6 +154,7 @@ def apply_changes(before: ET.Element, after: ET.Element, target: ET.Element) -> 
     for key in (old.keys() - new.keys()) & kept.keys():
         target.remove(kept[key])
     new.pop((ORIGINAL_ATTRIBUTE, 0), None)
+    new.pop((STANDALONE_ATTRIBUTE, 0), None)
     for key, child in new.items():
         merged = kept.get(key, ET.Element(child.tag))
         apply_changes(old.get(key, ET.Element(child.tag)), child, merged)
