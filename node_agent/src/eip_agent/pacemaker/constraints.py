@@ -60,6 +60,17 @@ def _list_resource_sets(cib: ET.Element, constraint: ET.Element) -> Iterator[ET.
             yield element
 
 
+def find_alternatives(cib: ET.Element, order: ET.Element) -> set[str]:
+    """Return the members of an order's sets of which only one member has to be active."""
+    return {
+        name
+        for element in _list_resource_sets(cib, order)
+        if element.get("require-all") in FALSE_VALUES and element.get("sequential") in FALSE_VALUES
+        for entry in element
+        for name in expand(cib, entry.get("id", ""))
+    }
+
+
 def is_mandatory_order(order: ET.Element) -> bool:
     """Return True if an order's second action cannot run without its first action."""
     return order.get("kind", "Mandatory") == "Mandatory" and order.get("score") != "0"

@@ -22,6 +22,7 @@ from eip_agent.pacemaker.constraints import (
     PROMOTED_ROLES,
     UNPROMOTED_ROLES,
     expand,
+    find_alternatives,
     find_reachable,
     is_mandatory_order,
     is_symmetrical_order,
@@ -77,7 +78,8 @@ class ServiceGraph:
         for rule in cib.iterfind("configuration/constraints/rsc_order"):
             if is_mandatory_order(rule) and rule.get("first-action") not in ("stop", "demote"):
                 pairs = [(a, b) for (a, _), (b, _), _ in list_pairs(cib, rule)]
-                self._needs += pairs
+                alternatives = find_alternatives(cib, rule)
+                self._needs += [(a, b) for a, b in pairs if b not in alternatives]
                 self._restarts += pairs if is_symmetrical_order(rule) else []
         self._follows = list(self._together)
         self._add_colocations()

@@ -116,6 +116,16 @@ CASES = {
         ),
         "app stopped",
     ),
+    "after either of two resources, of which one is disabled": (
+        build_cib(
+            group(EIP, APP) + DISABLED_FS + primitive("nfs"),
+            "<rsc_order id='o'><resource_set id='any' sequential='false' require-all='false'>"
+            "<resource_ref id='fs'/><resource_ref id='nfs'/></resource_set>"
+            "<resource_set id='then'><resource_ref id='app'/></resource_set></rsc_order>",
+            running="eip nfs",
+        ),
+        "app stopped",
+    ),
     "tag": (
         build_cib(EIP + APP, colocate("t", "eip")).replace(
             "</constraints>", "</constraints><tags><tag id='t'><obj_ref id='app'/></tag></tags>"
