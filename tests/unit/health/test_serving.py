@@ -102,6 +102,23 @@ def test_boot_without_pacemaker_is_an_unconfirmed_outage() -> None:
     assert cluster.problems[0].command == "systemctl start pacemaker"
 
 
+@pytest.mark.parametrize(("peer", "alerts"), [(BOOTED, 1), ({}, 2)], ids=["unknown", "separate"])
+def test_ips_share_an_alert_while_their_groups_are_unknown(
+    peer: dict[str, Any], alerts: int
+) -> None:
+    def add_second_ip(node: Node) -> Node:
+        assert node.report
+        resources = dict.fromkeys(ips, node.report.resources["eip"])
+        return replace(node, report=replace(node.report, resources=resources, public_ips=None))
+
+    ips = {"eip": address(), "eip2": address(resource="eip2", ip="203.0.113.11")}
+    cluster = assess(add_second_ip(n1(**BOOTED)), add_second_ip(n2(**peer)), addresses=ips)
+    _, sent = update_alerts(cluster, CheckResult(), NOW)
+    messages = [each.detail["message"] for each in sent if each.detail["kind"] == "down"]
+    assert len(messages) == alerts
+    assert all(each.ip in "".join(messages) for each in ips.values())
+
+
 def test_peer_report_from_before_a_boot_is_no_evidence() -> None:
     cluster = assess(n1(**BOOTED, for_ms=1_000), n2(service=RUNNING, ago_ms=15_000))
     assert cluster.message.startswith("DOWN (unconfirmed)")

@@ -66,6 +66,7 @@ from eip_arbiter.health.serving import (
     find_node_with_ip,
     has_left_arbiter,
     is_resource_deleted,
+    list_possible_group,
     list_service_resources,
     observe_service,
 )
@@ -470,7 +471,12 @@ class _ProblemFinder:
     def _build_for_outage(self, health: AddressHealth, outage: Outage) -> Problem:
         """Build the problem that shows a cluster as DOWN."""
         context = health.context
-        label = f"{self.state.cluster_id} ({join_names(member.ip for member in context.group)})"
+        # IPs that might belong to one service share the alert of the first one that is down.
+        group = list_possible_group(context)
+        down = [ip.context for ip in self.addresses if ip.outage and ip.context.address in group]
+        first_key = get_outage_key(min([context, *down], key=get_service_name))
+        ips = dict.fromkeys(member.ip for each in (context, *down) for member in each.group)
+        label = f"{self.state.cluster_id} ({join_names(ips)})"
         message = f"DOWN: no node is serving {label}"
         if not outage.is_confirmed:
             message = f"DOWN (unconfirmed): no node is known to be serving {label}"
@@ -487,6 +493,7 @@ class _ProblemFinder:
             *(warning.message for warning in warnings),
             wait_stage=wait.stage if wait else "",
             severity=CRITICAL,
+            cause="" if first_key == get_outage_key(context) else first_key,
             remediation=remediation,
             repair=find_outage_repair(context, health.findings, remediation),
             since_ms=outage.since_ms,

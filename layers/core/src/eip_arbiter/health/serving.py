@@ -19,7 +19,7 @@ from eip_contract.report import OUTAGE_GRACE_MS, ReasonCode, ResourceState
 from eip_contract.service import DISABLED, RUNNING, SERVICE_STATES, UNKNOWN, keep_valid_name
 
 from eip_arbiter.decision.context import RuleContext
-from eip_arbiter.decision.models import LastReport, Node
+from eip_arbiter.decision.models import Address, LastReport, Node
 from eip_arbiter.health.readiness import (
     get_reported_resource,
     list_reachable_reports,
@@ -143,6 +143,22 @@ def list_service_resources(context: RuleContext) -> tuple[str, ...]:
 def is_ip_resource(context: RuleContext, name: str) -> bool:
     """Return True for a floating IP's resource, and for the local address that setup adds to it."""
     return not context.state.addresses.keys().isdisjoint((name, name.removesuffix("-local")))
+
+
+def list_possible_group(context: RuleContext) -> tuple[Address, ...]:
+    """Return the IPs in this IP's group, or all IPs of its holder while the groups are unknown.
+
+    An agent cannot report the groups while Pacemaker is stopped, as after a boot.
+    """
+    report = context.holder.report if context.holder else None
+    if report is None or report.pacemaker_state in _JOINED_STATES or len(context.group) > 1:
+        return context.group
+    peers = (node.report for node in context.state.verified_nodes.values() if node.report)
+    is_known_to_peer = any(peer.pacemaker_state in _JOINED_STATES for peer in peers)
+    if report.pacemaker_state == "offline" and is_known_to_peer:
+        return context.group
+    addresses = context.state.addresses.values()
+    return tuple(each for each in addresses if each.holder == context.address.holder)
 
 
 def is_recovering(context: RuleContext) -> bool:
