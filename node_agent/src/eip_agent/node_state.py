@@ -406,6 +406,7 @@ class Service:
         status: Where the service is running, or None if Pacemaker does not show that. The names of
             the resources and the duration are added when a report is built.
         interrupted_since: Since when the service has been interrupted on all members, or None.
+        fail_counts: Pacemaker's fail counts of the parts, by (resource, node).
     """
 
     parts: tuple[str, ...] = ()
@@ -417,6 +418,7 @@ class Service:
     inherits_block: str = ""
     status: ServiceStatus | None = None
     interrupted_since: float | None = None
+    fail_counts: Mapping[tuple[str, str], int] = dataclasses.field(default_factory=dict)
 
 
 @dataclass(frozen=True)
@@ -427,7 +429,7 @@ class Services:
         by_resource: The service of each watched resource.
         cluster_name: The name of the Corosync cluster according to the CIB.
         read_at: The `ClusterPoll.read_at` of the poll that was evaluated.
-        is_in_grace_period: A part is missing, but a later poll has yet to confirm that.
+        is_in_grace_period: A later poll has yet to confirm a missing part, or a recovery.
         error: Why the latest attempt failed, or "". If it is set, the services' state is unknown.
     """
 

@@ -439,6 +439,16 @@ def find_failed_resources(root: ET.Element, node: str) -> frozenset[str]:
     )
 
 
+def find_fail_counts(root: ET.Element, names: Collection[str]) -> dict[tuple[str, str], int]:
+    """Return the numeric fail counts of the named resources, by (resource, node)."""
+    return {
+        (get_base_name(history), node.get("name", "")): int(count)
+        for node in root.iterfind("node_history/node")
+        for history in node.iterfind("resource_history")
+        if get_base_name(history) in names and (count := history.get("fail-count", "")).isdecimal()
+    }
+
+
 def find_failed_starts(root: ET.Element) -> frozenset[tuple[str, str]]:
     """Return a (resource, node) pair for each failed start or promotion.
 

@@ -11,17 +11,21 @@ from __future__ import annotations
 
 import math
 import xml.etree.ElementTree as ET
+from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Callable
 
 from eip_contract.report import OUTAGE_GRACE_MS, MissingService, ReasonCode
+from eip_contract.service import ServiceStatus
 from eip_contract.validation import NAME_PATTERN
 from eip_contract.vote import RECALLED
 
 from eip_agent.node_state import NEVER, NodeState, Service, Services
 from eip_agent.ownership import MANAGED_STATES, SETTLED_STATES
 from eip_agent.pacemaker.cib import check_cib_complete, parse_xml, query_live_cib
+from eip_agent.pacemaker.crash_loops import CrashLoopDetector
+from eip_agent.pacemaker.crm_mon import find_fail_counts
 from eip_agent.pacemaker.multiple_active import find_members_inheriting_block
 from eip_agent.pacemaker.promotion_order import find_missing_orders
 from eip_agent.pacemaker.service_graph import ServiceGraph
@@ -66,17 +70,20 @@ class ServiceReader:
             self._cib, self._cib_read_at = cib, snapshot.now
         graph = ServiceGraph(self._cib, status)
         return Services(
-            {name: self._build(graph, name, snapshot) for name in self._resources},
+            {name: self._build(graph, status, name, snapshot) for name in self._resources},
             cluster_name=_get_cluster_name(self._cib),
         )
 
-    def _build(self, graph: ServiceGraph, name: str, snapshot: NodeState) -> Service:
+    def _build(
+        self, graph: ServiceGraph, status: ET.Element, name: str, snapshot: NodeState
+    ) -> Service:
         parts, node = tuple(graph.find_service(name)), snapshot.node_name
         inheriting = find_members_inheriting_block(self._cib, name)
         return Service(
             parts=parts,
             enabled_parts=tuple(p for p in parts if graph.explain_missing(p, node).is_fault),
             status=graph.observe(name, snapshot.membership.members),
+            fail_counts=find_fail_counts(status, parts),
             follows=graph.find_followed(name),
             missing=graph.find_missing_part(name, node),
             inactive_reason=graph.find_inactive_reason(name),
@@ -96,6 +103,7 @@ class ServiceMonitor:
         self._missing_since: dict[str, float] = {}  # When each fault was first seen.
         self._in_transition_at = NEVER  # When Pacemaker was last seen changing any resource.
         self._busy_since = math.inf  # When the current series of changes began, on any node.
+        self._crash_loops: dict[str, CrashLoopDetector] = defaultdict(CrashLoopDetector)
 
     def step(self) -> float:
         """Evaluate the last poll, and return the seconds until the next step."""
@@ -137,7 +145,11 @@ class ServiceMonitor:
             if service.missing and service.missing.is_fault
         }
         confirmed = {
-            name: replace(service, missing=self._confirm(snapshot, name, service.missing))
+            name: replace(
+                service,
+                missing=self._confirm(snapshot, name, service.missing),
+                status=self._mark_crash_loops(snapshot, name, service),
+            )
             for name, service in observed.by_resource.items()
         }
         timed = {name: self._add_timing(snapshot, name, each) for name, each in confirmed.items()}
@@ -147,6 +159,13 @@ class ServiceMonitor:
             snapshot.poll.read_at,
             is_in_grace_period=confirmed != observed.by_resource,
         )
+
+    def _mark_crash_loops(
+        self, snapshot: NodeState, name: str, service: Service
+    ) -> ServiceStatus | None:
+        """Return the service's status, in which a resource that keeps crashing has failed."""
+        detector, now = self._crash_loops[name], snapshot.poll.read_at
+        return detector.update(service.status, service.fail_counts, now) if service.status else None
 
     def _add_timing(self, snapshot: NodeState, name: str, service: Service) -> Service:
         """Return the service with the start of its interruption and the state of its recovery."""
@@ -161,6 +180,7 @@ class ServiceMonitor:
         # A node that has just joined might have run the service in another partition.
         since = now if previous is None else max(previous, snapshot.history.joined_at)
         is_recovering = now - self._in_transition_at < _TRANSITION_GAP_SECONDS
+        is_recovering |= status.is_recovering
         is_recovering &= snapshot.pacemaker.state in MANAGED_STATES
         return replace(
             service, status=replace(status, is_recovering=is_recovering), interrupted_since=since

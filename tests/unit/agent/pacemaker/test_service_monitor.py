@@ -27,6 +27,7 @@ class Harness:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.now, self.configuration, self.last_change, self.cib_reads = 100.0, EMPTY, 0, 0
+        self.status = "<resources><resource id='eip'/></resources>"
         self.missing: MissingService | None = None
         monkeypatch.setattr(time, "monotonic", lambda: self.now)
         monkeypatch.setattr("eip_agent.pacemaker.cib.check_command", self._query_cib)
@@ -45,7 +46,7 @@ class Harness:
     def poll(self, seconds: int = 1, **view: Any) -> ResourceState:
         """Poll Pacemaker once per second, and return the report's entry for a started resource."""
         summary = f"<summary><last_change time='{self.last_change}'/></summary>"
-        xml = f"<result>{summary}<resources><resource id='eip'/></resources></result>"
+        xml = f"<result>{summary}{self.status}</result>"
         update_store(self.store, poll__crm_mon_xml=xml, pacemaker=with_view(**view))
         for _ in range(seconds):
             update_store(self.store, poll__read_at=self.now)
@@ -194,3 +195,32 @@ def test_group_member_that_inherits_block_is_reported(harness: Harness) -> None:
 def test_failed_stop_in_standby_mode_is_reported(harness: Harness) -> None:
     harness.missing = MissingService("db", "failed")
     assert harness.poll(20, state="standby").missing_service == harness.missing
+
+
+def run_after_restart(harness: Harness, fail_count: int, seconds: int, node: str = "n1") -> int:
+    """Show a resource that has failed on n1 as started, and return its interruption's seconds."""
+    harness.status = (
+        f"<resources><resource id='eip' role='Started'><node name='{node}'/></resource></resources>"
+        f"<node_history><node name='n1'><resource_history id='eip' fail-count='{fail_count}'/>"
+        "</node></node_history>"
+    )
+    status = harness.poll(seconds).service
+    assert status
+    assert status.is_recovering == (not status.uninterrupted)
+    return status.interrupted_for_ms // 1000
+
+
+def test_crash_loop_is_one_interruption_until_the_service_is_stable(harness: Harness) -> None:
+    assert [run_after_restart(harness, count, 10) for count in range(1, 6)] == [0, 0, 10, 20, 30]
+    assert run_after_restart(harness, 5, 11) == 0
+
+
+def test_occasional_crashes_are_no_crash_loop(harness: Harness) -> None:
+    for count in range(1, 6):
+        assert run_after_restart(harness, count, 1) == 0
+        harness.poll(30)
+
+
+def test_failover_ends_a_crash_loop_immediately(harness: Harness) -> None:
+    assert [run_after_restart(harness, count, 10) for count in range(1, 4)] == [0, 0, 10]
+    assert run_after_restart(harness, 4, 1, "n2") == 0
