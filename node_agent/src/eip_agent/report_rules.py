@@ -268,7 +268,8 @@ def describe_resource(snapshot: NodeState, resource: str, state: ResourceState) 
     """Return a report's entry with the observed service and the scheduler's prediction added."""
     service, placement = snapshot.services.get(resource), get_placement(snapshot, resource)
     code, message, subject = placement.reason_code, placement.reason, placement.reason_subject
-    if snapshot.pacemaker.state in SETTLED_STATES and state.state not in ("starting", "started"):
+    is_inactive = state.state not in ("starting", "started")
+    if snapshot.pacemaker.state in SETTLED_STATES and is_inactive:
         if service.inactive_reason and not snapshot.services.error:
             placement, (code, message, subject) = Placement(False, ""), service.inactive_reason
         elif state.state != "unknown" and placement.could_run is not False:
@@ -279,6 +280,11 @@ def describe_resource(snapshot: NodeState, resource: str, state: ResourceState) 
     has_run = resource in snapshot.last_actions or resource in snapshot.history.fully_started_at
     if status is None and not (missing and missing.is_fault):
         missing = MissingService(resource, "unknown") if state.state == "started" else None
+    # Operators often disable a service before they stop Pacemaker, which remains planned work.
+    reason = service.inactive_reason
+    was_disabled = reason and reason.code is ReasonCode.RESOURCE_DISABLED
+    if was_disabled and is_inactive and snapshot.pacemaker.state not in SETTLED_STATES:
+        status = ServiceStatus(is_disabled=True)
     return dataclasses.replace(
         state,
         could_run=placement.could_run,

@@ -184,6 +184,25 @@ def test_service_that_is_disabled_only_in_another_partition_is_still_down() -> N
     assert assess(n1(service=nginx("failed")), n2(**LOST_N1, **DISABLED)).severity == "critical"
 
 
+WAS_DISABLED = {**NO_PACEMAKER, "state": "stopped", "service": ServiceStatus(is_disabled=True)}
+
+
+@pytest.mark.parametrize(
+    ("peer", "is_down"),
+    [
+        (n2(**WAS_DISABLED), False),
+        (n2(**WAS_DISABLED, ago_ms=60_000), True),
+        (n2(**NO_PACEMAKER), True),
+        (n2(members=("n2",), service=ServiceStatus()), True),
+    ],
+    ids=["agrees", "silent", "stopped after enabling", "enabled"],
+)
+def test_service_stays_disabled_without_pacemaker_only_if_all_nodes_agree(
+    peer: Node, is_down: bool
+) -> None:
+    assert (assess(n1(**WAS_DISABLED), peer).severity == "critical") == is_down
+
+
 def test_enabled_service_gets_a_grace_period_although_it_was_stopped_for_long() -> None:
     incident = Incident()
     incident.run(20, n1(state="stopped", service=ServiceStatus(interrupted_for_ms=1)), n2())

@@ -52,6 +52,7 @@ class ServiceStatus:
         interrupted_for_ms: How long the service has been interrupted on all members, or 0.
         is_recovering: The service is interrupted, and Pacemaker is starting or stopping resources.
         is_disabled: An operator has stopped the IP's resource, or a resource that it depends on.
+            While Pacemaker is not running, a node still reports this field if it was last true.
     """
 
     instances: tuple[ServiceInstance, ...] = ()

@@ -224,3 +224,14 @@ def test_occasional_crashes_are_no_crash_loop(harness: Harness) -> None:
 def test_failover_ends_a_crash_loop_immediately(harness: Harness) -> None:
     assert [run_after_restart(harness, count, 10) for count in range(1, 4)] == [0, 0, 10]
     assert run_after_restart(harness, 4, 1, "n2") == 0
+
+
+@pytest.mark.parametrize("role", ["Stopped", "Started"])
+def test_disabled_service_is_still_reported_after_pacemaker_stops(
+    harness: Harness, role: str
+) -> None:
+    harness.status = f"<resources><resource id='eip' target_role='{role}'/></resources>"
+    harness.poll()
+    harness.poll(state="offline")
+    status = describe_resource(harness.store.snapshot(), "eip", ResourceState("stopped", 5)).service
+    assert bool(status and status.is_disabled) == (role == "Stopped")

@@ -126,7 +126,9 @@ def _read_own_report(report: LastReport, reported: ResourceState, name: str) -> 
 def _read_service_status(report: LastReport, node_name: str, name: str) -> Observation:
     """Return what a report shows of the service of the resource `name` on one of its members."""
     reported = report.resources.get(name)
-    if not (reported and (service := reported.service)):
+    if not (
+        reported and (service := reported.service) and report.pacemaker_state in _JOINED_STATES
+    ):
         return Observation()
     instance, for_ms = service.get_instance(node_name, name), service.interrupted_for_ms
     return Observation(instance.state, instance.resource, for_ms and report.sent_at_ms - for_ms)
@@ -171,8 +173,16 @@ def find_disabled_resource(context: RuleContext) -> str | None:
 
     The node that has the IP decides. Another node counts only if that node cannot read Pacemaker,
     because an operator can disable the service in just one partition to end a split-brain.
+
+    A node without Pacemaker reports what it saw last. That counts only if all nodes agree, because
+    the service might have been enabled on another node since then.
     """
-    node, states = find_node_with_ip(context), _list_states(context)
+    node, name = find_node_with_ip(context), context.address.resource
+    reports = [report for report in list_reachable_reports(context) if name in report.resources]
+    states = [each.resources[name] for each in reports if each.pacemaker_state in _JOINED_STATES]
+    if not states and reports and len(reports) == len(context.state.verified_nodes):
+        services = (report.resources[name].service for report in reports)
+        return name if all(service and service.is_disabled for service in services) else None
     is_joined = node and node.report and node.report.pacemaker_state in _JOINED_STATES
     if node and is_joined and not unreachable_reason(context, node):
         states = [get_reported_resource(context, node)]
@@ -180,8 +190,8 @@ def find_disabled_resource(context: RuleContext) -> str | None:
         is_disabled = each.service and each.service.is_disabled
         if is_disabled or each.reason_code is ReasonCode.RESOURCE_DISABLED:
             missing = each.missing_service
-            name = missing.resource if missing and missing.state == DISABLED else ""
-            return keep_valid_name(name) or context.address.resource
+            part = missing.resource if missing and missing.state == DISABLED else ""
+            return keep_valid_name(part) or name
     return None
 
 
