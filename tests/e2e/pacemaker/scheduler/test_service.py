@@ -23,7 +23,7 @@ from eip_agent.state_store import StateStore
 from eip_agent.system import REAL_SYSTEM
 from eip_agent.task import contain_errors
 from eip_agent.tools.break_glass import _build_move_commands, _read_followed_resources
-from eip_agent.tools.status import _find_resource_problems
+from eip_agent.tools.status import find_service_problems
 from eip_arbiter.aws.codec import _decode_report, encode_report
 from eip_arbiter.health.checker import ClusterHealth, HealthChecker
 from eip_arbiter.health.models import CheckResult
@@ -283,7 +283,8 @@ def check_health(detail: dict[str, Any]) -> tuple[ClusterHealth, list[Any]]:
 def test_ip_left_behind_by_takeover_is_alerted(cluster: OfflineCluster, text: str) -> None:
     fact = "app is stopped" if APP in text else "db is unpromoted"
     detail = build_report(cluster, text)
-    assert fact in next(_find_resource_problems({"report": detail}))
+    holder = {"addresses": {"eip": {"active_node": "i-1"}}, "node_names": {"i-1": "n1"}}
+    assert fact in next(find_service_problems({"report": detail, **holder}))
     health, [alert] = check_health(detail)
     assert (alert["key"], alert["severity"], alert["action"]) == (
         "web/eip/down",
