@@ -346,7 +346,7 @@ def _describe_cluster(
     if unclean := ", ".join(sorted(view.unclean)):
         notes.append(
             f"Do not run the steps yet: Pacemaker must first fence {unclean}. "
-            "If fencing fails, power off each such node, and only then run "
+            "If fencing fails and the service is down, power off each such node, and only then run "
             "`stonith_admin --confirm NODE`. Afterward, run `eip-agent break-glass` again."
         )
         return " ".join(notes)
