@@ -515,6 +515,12 @@ def _find_stopping(root: ET.Element, node: str) -> frozenset[str]:
     )
 
 
+def is_being_probed(root: ET.Element, name: str, node: str) -> bool:
+    """Return True if Pacemaker is waiting for the result of a resource's probe on a node."""
+    histories = f"node_history/node[@name='{node}']/*/*[@task='probe'][@rc='{_RC_PENDING}']/.."
+    return name in map(get_base_name, root.iterfind(histories))
+
+
 def find_pending_stop(root: ET.Element, name: str, node: str) -> str:
     """Return `stopping` or `demoting` if that is happening to a resource on a node, or else ""."""
     for instance_set in find_instance_sets(root, name):

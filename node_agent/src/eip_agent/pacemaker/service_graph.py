@@ -10,6 +10,7 @@ from eip_contract.service import (
     DISABLED,
     INTERRUPTED_STATES,
     MAX_SERVICE_ENTRIES,
+    UNKNOWN,
     UNMANAGED,
     ServiceInstance,
     ServiceStatus,
@@ -41,6 +42,7 @@ from eip_agent.pacemaker.crm_mon import (
     get_base_name,
     get_cluster_options,
     get_state_on_node,
+    is_being_probed,
     is_unpromoted,
 )
 from eip_agent.pacemaker.reasons import explain_stopped
@@ -158,6 +160,9 @@ class ServiceGraph:
         if state == "started":
             return None
         missing = self.explain_missing(part, node)
+        # After a cleanup or a refresh, a running resource appears stopped until its probe ends.
+        if state == "stopped" and missing.is_fault and is_being_probed(status, part, node):
+            return ServiceInstance(node, UNKNOWN, keep_valid_name(part))
         # A monitor's failure is evidence even if Pacemaker does not manage the resource.
         if state == "failed" and missing.state == UNMANAGED:
             return ServiceInstance(node, state, keep_valid_name(part))

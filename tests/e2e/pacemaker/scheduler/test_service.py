@@ -187,6 +187,7 @@ def add_pending(history: str, name: str, task: str) -> str:
 
 
 APP_STOPPING = add_pending(op_history("app"), "app", "stop")
+APP_PROBING = add_pending(op_history("app", task="stop"), "app", "monitor")
 DB_DEMOTING = add_pending(op_history("db", task="promote", kind="Stateful"), "db", "demote")
 
 
@@ -199,8 +200,19 @@ DB_DEMOTING = add_pending(op_history("db", task="promote", kind="Stateful"), "db
         (op_history("app"), APP_STOPPING, "running"),
         (APP_STOPPING, op_history("app"), "stopping"),
         (DB_DEMOTING, "", "demoting"),
+        (APP_PROBING, "", "unknown"),
+        ("", APP_PROBING, "stopped"),
     ],
-    ids=["stop", "start", "failed stop", "duplicate stops", "duplicate remains", "demotion"],
+    ids=[
+        "stop",
+        "start",
+        "failed stop",
+        "duplicate stops",
+        "duplicate remains",
+        "demotion",
+        "probe",
+        "probe on the peer",
+    ],
 )
 def test_operation_in_progress_counts_only_on_its_own_node(
     cluster: OfflineCluster, on_n1: str, on_n2: str, expected: str
