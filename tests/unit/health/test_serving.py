@@ -191,11 +191,12 @@ WAS_DISABLED = {**NO_PACEMAKER, "state": "stopped", "service": ServiceStatus(is_
     ("peer", "is_down"),
     [
         (n2(**WAS_DISABLED), False),
+        (n2(**WAS_DISABLED, suspects={"n1": 1}, ago_ms=0), False),
         (n2(**WAS_DISABLED, ago_ms=60_000), True),
         (n2(**NO_PACEMAKER), True),
         (n2(members=("n2",), service=ServiceStatus()), True),
     ],
-    ids=["agrees", "silent", "stopped after enabling", "enabled"],
+    ids=["agrees", "starts first", "silent", "stopped after enabling", "enabled"],
 )
 def test_service_stays_disabled_without_pacemaker_only_if_all_nodes_agree(
     peer: Node, is_down: bool

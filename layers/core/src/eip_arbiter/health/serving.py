@@ -180,8 +180,9 @@ def find_disabled_resource(context: RuleContext) -> str | None:
     node, name = find_node_with_ip(context), context.address.resource
     reports = [report for report in list_reachable_reports(context) if name in report.resources]
     states = [each.resources[name] for each in reports if each.pacemaker_state in _JOINED_STATES]
-    if not states and reports and len(reports) == len(context.state.verified_nodes):
-        services = (report.resources[name].service for report in reports)
+    nodes = context.state.verified_nodes.values()
+    if not states and nodes and all(map(context.is_fresh, nodes)):
+        services = (get_reported_resource(context, each).service for each in nodes)
         return name if all(service and service.is_disabled for service in services) else None
     is_joined = node and node.report and node.report.pacemaker_state in _JOINED_STATES
     if node and is_joined and not unreachable_reason(context, node):
