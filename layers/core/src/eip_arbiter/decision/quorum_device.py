@@ -188,7 +188,7 @@ def _give_free_vote(
     for node in sorted(candidates, key=rank):
         ballot = node.ballot
         reason = "it is still voting" if ballot.is_casting else _reason_to_give_vote(context, node)
-        if reason:
+        if reason is not None:
             handovers = previous.handovers + (previous.state == RECALLED)
             vote = Vote(GRANTED, ballot.ring, ballot.votes_returned, context.now_ms, handovers)
             return node.instance_id, vote, f"{node.name} gets the quorum device's vote: {reason}"
