@@ -407,6 +407,7 @@ class Service:
             the resources and the duration are added when a report is built.
         interrupted_since: Since when the service has been interrupted on all members, or None.
         fail_counts: Pacemaker's fail counts of the parts, by (resource, node).
+        nodes_without_history: The members on which a part has no recorded operation.
     """
 
     parts: tuple[str, ...] = ()
@@ -419,6 +420,7 @@ class Service:
     status: ServiceStatus | None = None
     interrupted_since: float | None = None
     fail_counts: Mapping[tuple[str, str], int] = dataclasses.field(default_factory=dict)
+    nodes_without_history: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True)

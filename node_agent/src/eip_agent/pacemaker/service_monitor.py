@@ -26,6 +26,7 @@ from eip_agent.ownership import MANAGED_STATES, SETTLED_STATES
 from eip_agent.pacemaker.cib import check_cib_complete, parse_xml, query_live_cib
 from eip_agent.pacemaker.crash_loops import CrashLoopDetector
 from eip_agent.pacemaker.crm_mon import find_fail_counts
+from eip_agent.pacemaker.erased_history import ErasedHistoryDetector, find_nodes_without_history
 from eip_agent.pacemaker.multiple_active import find_members_inheriting_block
 from eip_agent.pacemaker.promotion_order import find_missing_orders
 from eip_agent.pacemaker.service_graph import ServiceGraph
@@ -84,6 +85,9 @@ class ServiceReader:
             enabled_parts=tuple(p for p in parts if graph.explain_missing(p, node).is_fault),
             status=graph.observe(name, snapshot.membership.members),
             fail_counts=find_fail_counts(status, parts),
+            nodes_without_history=find_nodes_without_history(
+                status, parts, snapshot.membership.members
+            ),
             follows=graph.find_followed(name),
             missing=graph.find_missing_part(name, node),
             inactive_reason=graph.find_inactive_reason(name),
@@ -104,6 +108,7 @@ class ServiceMonitor:
         self._in_transition_at = NEVER  # When Pacemaker was last seen changing any resource.
         self._busy_since = math.inf  # When the current series of changes began, on any node.
         self._crash_loops: dict[str, CrashLoopDetector] = defaultdict(CrashLoopDetector)
+        self._erasures: dict[str, ErasedHistoryDetector] = defaultdict(ErasedHistoryDetector)
 
     def step(self) -> float:
         """Evaluate the last poll, and return the seconds until the next step."""
@@ -148,7 +153,7 @@ class ServiceMonitor:
             name: replace(
                 service,
                 missing=self._confirm(snapshot, name, service.missing),
-                status=self._mark_crash_loops(snapshot, name, service),
+                status=self._correct_status(snapshot, name, service),
             )
             for name, service in observed.by_resource.items()
         }
@@ -160,12 +165,15 @@ class ServiceMonitor:
             is_in_grace_period=confirmed != observed.by_resource,
         )
 
-    def _mark_crash_loops(
+    def _correct_status(
         self, snapshot: NodeState, name: str, service: Service
     ) -> ServiceStatus | None:
-        """Return the service's status, in which a resource that keeps crashing has failed."""
-        detector, now = self._crash_loops[name], snapshot.poll.read_at
-        return detector.update(service.status, service.fail_counts, now) if service.status else None
+        """Return the service's status, corrected for what only a series of polls reveals."""
+        if service.status is None:
+            return None
+        now = snapshot.poll.read_at
+        status = self._erasures[name].update(service.status, service.nodes_without_history, now)
+        return self._crash_loops[name].update(status, service.fail_counts, now)
 
     def _add_timing(self, snapshot: NodeState, name: str, service: Service) -> Service:
         """Return the service with the start of its interruption and the state of its recovery."""
