@@ -246,6 +246,7 @@ class Node:
                 ReasonCode.RESOURCE_DISABLED: each in configuration.disabled,
                 ReasonCode.RESOURCE_UNMANAGED: not (configuration.manages(each) or is_started),
                 ReasonCode.RESOURCE_FAILED: (each, self.name) in self.peer.partition.cib.failures,
+                ReasonCode.BANNED_BY_COMMAND: configuration.bans[each, self.name] > 0,
                 ReasonCode.BANNED_BY_CONSTRAINT: configuration.forbids(each, self.name),
             }
             if code := next((code for code, applies in obstacles.items() if applies), None):
