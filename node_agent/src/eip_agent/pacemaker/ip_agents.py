@@ -30,6 +30,15 @@ IP_USING_AGENTS = (
 )
 """The agents that can have a floating IP in a parameter, but that never move it in EC2."""
 
+CREATED_ATTRIBUTE = "eip-agent-created"
+"""The meta attribute that marks a local resource as setup's own, which `--leave` may delete."""
+
+ORIGINAL_ATTRIBUTE = "eip-agent-replaced"
+"""The meta attribute in which an arbiter resource stores the definition that it replaced.
+
+The value is Base64-encoded XML. It is stored in the CIB so that any node can restore it.
+"""
+
 
 def identify_agent(specification: str) -> str:
     """Return the name under which the tables would list an agent, given `CLASS[:PROVIDER]:TYPE`.

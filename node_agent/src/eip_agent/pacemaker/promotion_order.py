@@ -12,6 +12,10 @@ change only the sequence of actions, and never which resources run:
   promoted. A mandatory order would keep that IP stopped.
 - With `symmetrical=false`, the demotion does not wait for the IP to stop.
 
+The *demotion order* keeps an overlay IP on its interface until the demotion has ended. Replicas
+often connect through the IP. Without this order, they would miss the primary's last record, and a
+resource agent such as PAF would refuse every switchover.
+
 This module reads only the CIB's configuration, so it also works if a cluster is too large to
 simulate. "Clone" includes bundles.
 """
@@ -33,10 +37,7 @@ from eip_agent.pacemaker.constraints import (
     is_symmetrical_order,
     list_pairs,
 )
-from eip_agent.pacemaker.ip_agents import get_local_id
-
-CREATED_ATTRIBUTE = "eip-agent-created"
-"""The meta attribute that marks a local resource as setup's own, which `--leave` may delete."""
+from eip_agent.pacemaker.ip_agents import ORIGINAL_ATTRIBUTE, get_local_id
 
 LOOP_REMEDIATION = "Unless the promotion needs the IP, remove that order and run: eip-agent setup"
 
@@ -85,9 +86,31 @@ def find_missing_orders(cib: ET.Element, ips: Iterable[str]) -> list[MissingOrde
     return missing
 
 
+def find_missing_demotion_orders(cib: ET.Element, ip: str) -> list[str]:
+    """Return the clones whose demotion an overlay IP's `IPaddr2` resource should wait for.
+
+    This applies only if setup has colocated the IP with the promoted instance, so a migrated IP
+    keeps its sequence. An existing order takes precedence, regardless of its direction.
+    """
+    local_id = get_local_id(ip)
+    if cib.find(f".//rsc_colocation[@id='{local_id}-with-{ip}']") is None:
+        return []
+    if cib.find(f".//primitive[@id='{ip}']/*/nvpair[@name='{ORIGINAL_ATTRIBUTE}']") is not None:
+        return []
+    graph = _ActionGraph(cib)
+    return [
+        clone
+        for clone in graph.find_deciding_clones(local_id)
+        for colocation in cib.iterfind(f".//rsc_colocation[@id='{ip}-with-{clone}']")
+        if colocation.get("with-rsc-role") in PROMOTED_ROLES
+        and (local_id, "stop") not in graph.find_actions_after([(clone, "demote")])
+        and (clone, "demote") not in graph.find_actions_after([(local_id, "stop")])
+    ]
+
+
 def is_started_before(cib: ET.Element, first: str, then: str) -> bool:
     """Return True if any chain of orders starts one uncloned resource or group before another."""
-    later = _ActionGraph(cib).find_actions_after_start(expand(cib, first))
+    later = _ActionGraph(cib).find_actions_after([(name, "start") for name in expand(cib, first)])
     return any((name, "start") in later for name in expand(cib, then))
 
 
@@ -167,15 +190,15 @@ class _ActionGraph:
 
     def is_started_before_promotion(self, resource: str, clone: str) -> bool:
         """Return True if the promotion can wait for a resource's start in any transition."""
-        return (clone, "promote") in self.find_actions_after_start([resource])
+        return (clone, "promote") in self.find_actions_after([(resource, "start")])
 
-    def find_actions_after_start(self, resources: Iterable[str]) -> list[Operand]:
-        """Return the starts of the resources, and every action that can wait for one of them."""
+    def find_actions_after(self, earlier: Iterable[Operand]) -> list[Operand]:
+        """Return the `earlier` actions, and every action that can wait for one of them."""
         pairs = [(order.first, order.then) for order in self._orders]
         for name in {name for _, (name, _) in pairs}:
             actions = [(name, action) for action in _ACTION_SEQUENCE]
             pairs += zip(actions, actions[1:])
-        return find_reachable([(name, "start") for name in resources], pairs)
+        return find_reachable(earlier, pairs)
 
     def add_promotion_order(self, resource: str, clone: str) -> None:
         """Add a promotion order to this graph. The CIB stays unchanged."""

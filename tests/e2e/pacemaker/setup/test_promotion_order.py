@@ -255,6 +255,38 @@ def test_new_overlay_ip_stays_on_its_interface_until_the_demotion_ends(tmp_path:
     assert cluster.is_waiting_during_move("vip-local_stop_0", "demote")
 
 
+def create_overlay_ip_without_demotion_order(folder: Path) -> Cluster:
+    """Return a cluster whose overlay IP lacks the demotion order, as with version 0.3.0."""
+    cluster = Cluster(folder, DB, "", "vip")
+    cluster.apply(cluster.plan("c"))
+    delete = ["cibadmin", "--delete", "--xpath", "//rsc_order[@first-action='demote']"]
+    cluster.apply(Plan(final_commands=[delete]))
+    return cluster
+
+
+@pytest.mark.parametrize("service", ["", "c"])
+def test_setup_adds_the_demotion_order_to_an_existing_ip(tmp_path: Path, service: str) -> None:
+    cluster = create_overlay_ip_without_demotion_order(tmp_path)
+    assert not cluster.is_waiting_during_move("vip-local_stop_0", "demote")
+    assert "Run: eip-agent setup" in cluster.list_warnings()
+    cluster.apply(cluster.plan(service))
+    assert cluster.is_waiting_during_move("vip-local_stop_0", "demote")
+    assert "Run: eip-agent setup" not in cluster.list_warnings()
+    assert not cluster.plan(service).commands
+
+
+@pytest.mark.parametrize("service", ["", "c"])
+@pytest.mark.parametrize("actions", [("demote c", "stop vip"), ("stop vip-local", "demote c")])
+def test_order_of_the_operator_replaces_the_demotion_order(
+    tmp_path: Path, actions: tuple[str, str], service: str
+) -> None:
+    cluster = create_overlay_ip_without_demotion_order(tmp_path)
+    xml = order(*actions, "symmetrical='false'")
+    create = ["cibadmin", "--create", "--scope", "constraints", "--xml-text", xml]
+    cluster.apply(Plan(final_commands=[create]))
+    assert not cluster.plan(service).commands
+
+
 @pytest.mark.parametrize("program", ["pcs", "crm"])
 def test_order_does_not_keep_the_ip_stopped_if_nothing_is_promoted(
     tmp_path: Path, program: str

@@ -18,8 +18,7 @@ from eip_agent.node_state import NEVER, NodeState
 from eip_agent.ownership import is_view_current
 from eip_agent.pacemaker.actions.cib_writer import CibWriter
 from eip_agent.pacemaker.crm_mon import RC_NOT_CONFIGURED
-from eip_agent.pacemaker.ip_agents import get_local_id
-from eip_agent.pacemaker.promotion_order import CREATED_ATTRIBUTE
+from eip_agent.pacemaker.ip_agents import CREATED_ATTRIBUTE, get_local_id
 from eip_agent.system import QUERY_TIMEOUT_SECONDS, System
 
 logger = Logger(__name__)

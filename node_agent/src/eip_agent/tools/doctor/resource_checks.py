@@ -40,7 +40,11 @@ from eip_agent.pacemaker.forecast.placement import build_unknown_placements, pre
 from eip_agent.pacemaker.forecast.takeover import EventKind, Takeovers
 from eip_agent.pacemaker.ip_agents import get_local_id
 from eip_agent.pacemaker.multiple_active import STOP_UNEXPECTED_MIN_VERSION
-from eip_agent.pacemaker.promotion_order import LOOP_REMEDIATION, find_missing_orders
+from eip_agent.pacemaker.promotion_order import (
+    LOOP_REMEDIATION,
+    find_missing_demotion_orders,
+    find_missing_orders,
+)
 from eip_agent.pacemaker.service_graph import ServiceGraph
 from eip_agent.system import CommandError
 from eip_agent.tools.doctor.findings import (
@@ -447,10 +451,16 @@ def _check_installed(cib: Cib, check: str, resource: str) -> Iterator[Finding]:
 
 
 def _check_promotion_order(cib: Cib, check: str, ip: str) -> Iterator[Finding]:
-    """Warn if the IP follows a promoted instance, but does not wait for its promotion."""
+    """Warn if the IP follows a promoted instance, but does not wait for its role to change."""
     for order in find_missing_orders(cib.root, [ip]):
         remediation = LOOP_REMEDIATION if order.would_loop else "Run: eip-agent setup"
         yield warning(check, order.describe(), remediation)
+    for clone in find_missing_demotion_orders(cib.root, ip):
+        message = (
+            f"{ip} can stop before {clone} is demoted, "
+            "so a switchover fails if the replicas connect through the IP"
+        )
+        yield warning(check, message, "Run: eip-agent setup")
 
 
 def _check_start_order(cib: Cib, check: str, ip: str) -> Iterator[Finding]:

@@ -14,7 +14,12 @@ from eip_agent.pacemaker.ip_agents import (
     STOCK_AGENTS,
     get_local_id,
 )
-from eip_agent.pacemaker.promotion_order import MissingOrder, find_missing_orders, is_started_before
+from eip_agent.pacemaker.promotion_order import (
+    MissingOrder,
+    find_missing_demotion_orders,
+    find_missing_orders,
+    is_started_before,
+)
 from eip_agent.tools.doctor.resource_checks import ALERT_AGENT, TRUE_VALUES
 from eip_agent.tools.setup import failure_handling
 from eip_agent.tools.setup.configuration import Configuration, SetupError
@@ -224,6 +229,7 @@ def add_resources(
     yield from split_local_orders(config, placement)
     yield from create_promotion_orders(config, predict_missing_orders(config, service))
     draft = build_draft(config.cib, placement)
+    yield from create_demotion_orders(draft, [*filter(config.is_new, config.resources), *complete])
     ip_resources = _select_arbiter_resources(config, [*config.resources, *complete])
     blocking = multiple_active.plan_blocking(draft, ip_resources)
     for setting in dict.fromkeys([*_plan_stop_unexpected(config, groups), *blocking]):
@@ -295,6 +301,19 @@ def create_promotion_orders(
             yield config.build_command(
                 "start_after_promotion", id=order_id, clone=clone, resource=name
             )
+
+
+def create_demotion_orders(cib: ET.Element, names: Sequence[str]) -> Iterator[Command]:
+    """Yield the commands that keep overlay IPs on their interfaces until a demotion has ended."""
+    for name in names:
+        local_id = get_local_id(name)
+        for clone in find_missing_demotion_orders(cib, name):
+            xml = (
+                f'<rsc_order id="{ID_PREFIX}demote-{clone}-then-{local_id}" first="{clone}" '
+                f'first-action="demote" then="{local_id}" then-action="stop" '
+                'kind="Optional" symmetrical="false"/>'
+            )
+            yield ["cibadmin", "--create", "--scope", "constraints", "--xml-text", xml]
 
 
 def create_alert(config: Configuration) -> Iterator[Command]:
@@ -449,23 +468,9 @@ def _place_resources(config: Configuration, service: str) -> tuple[list[Edit], d
     for name in filter(config.needs_local_resource, config.resources):
         earlier = exports if name in new_resources else {}
         edits.extend(_place_local_resource(config, name, groups[name], earlier))
-        if name in ungrouped and service_element is not None and is_promotable(service_element):
-            edits.extend(_stop_after_demotion(config, get_local_id(name), service))
     for name in new_resources if exports else ():
         edits += _order_notifiers(config, name, service, build_draft(config.cib, edits))
     return edits, groups
-
-
-def _stop_after_demotion(config: Configuration, local_id: str, clone: str) -> Iterator[Edit]:
-    """Yield the order that keeps a new overlay IP on its interface until the demotion has ended.
-
-    Replicas often connect through the IP. Without this order, they would miss the primary's last
-    record, and a resource agent such as PAF would refuse every switchover.
-    """
-    order_id = f"{ID_PREFIX}demote-{clone}-then-{local_id}"
-    if not config.exists(order_id):
-        order = {"first": clone, "first-action": "demote", "then": local_id, "then-action": "stop"}
-        yield ET.Element("rsc_order", order, id=order_id, kind="Optional", symmetrical="false")
 
 
 def _order_notifiers(

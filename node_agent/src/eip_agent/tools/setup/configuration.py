@@ -12,15 +12,15 @@ from eip_contract.validation import NAME_PATTERN
 
 from eip_agent.pacemaker.ip_agents import (
     AWS_VPC_MOVE_IP,
+    CREATED_ATTRIBUTE,
+    ORIGINAL_ATTRIBUTE,
     STOCK_AGENTS,
     get_local_id,
     identify_agent,
 )
-from eip_agent.pacemaker.promotion_order import CREATED_ATTRIBUTE
 from eip_agent.tools.doctor.resource_checks import ALERT_AGENT, TRUE_VALUES
 from eip_agent.tools.setup.resource_xml import (
     ARBITER_AGENT,
-    ORIGINAL_ATTRIBUTE,
     get_agent,
     get_parameters,
     get_route_tables,

@@ -85,4 +85,4 @@ def _build_constraint(constraint: NewConstraint) -> ET.Element:
         return ET.Element("rsc_order", first=constraint.first, then=constraint.second, kind=kind)
     role = "Promoted" if constraint.action == "colocate_with_promoted" else "Started"
     operands = {"rsc": constraint.first, "with-rsc": constraint.second, "with-rsc-role": role}
-    return ET.Element("rsc_colocation", operands, score="INFINITY")
+    return ET.Element("rsc_colocation", operands, id=constraint.id, score="INFINITY")

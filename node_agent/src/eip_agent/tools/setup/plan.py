@@ -31,6 +31,7 @@ from eip_agent.tools.setup.add_resources import (
     check_followed_resources,
     check_stock_agents,
     create_alert,
+    create_demotion_orders,
     create_promotion_orders,
     detect_service,
     list_differences,
@@ -344,6 +345,7 @@ class Planner:
         orders = find_missing_orders(config.cib, config.resources)
         commands = [
             *create_promotion_orders(config, orders),
+            *create_demotion_orders(config.cib, config.resources),
             *update_group_blocking(config),
             *split_local_orders(config),
             *mark_standalone(config, self.arguments.service),

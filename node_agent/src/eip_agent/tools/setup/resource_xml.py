@@ -11,21 +11,16 @@ from typing import Any
 from eip_agent.pacemaker.ip_agents import (
     AWS_VPC_MOVE_IP,
     AWSEIP,
+    CREATED_ATTRIBUTE,
+    ORIGINAL_ATTRIBUTE,
     STOCK_AGENTS,
     identify_agent,
 )
-from eip_agent.pacemaker.promotion_order import CREATED_ATTRIBUTE
 from eip_agent.tools.doctor.resource_checks import TRUE_VALUES
 
 ARBITER_AGENT = "ocf:eip-arbiter:eip"
 KEPT_TAGS = ("meta_attributes", "utilization")
 """The sections of a resource's definition that do not depend on its resource agent."""
-
-ORIGINAL_ATTRIBUTE = "eip-agent-replaced"
-"""The meta attribute in which an arbiter resource stores the definition that it replaced.
-
-The value is Base64-encoded XML. It is stored in the CIB so that any node can restore it.
-"""
 
 STANDALONE_ATTRIBUTE = "eip-agent-standalone"
 """The meta attribute that records `--with none`, so that the doctor expects no service."""
