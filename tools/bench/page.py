@@ -164,8 +164,9 @@ CLI twice for a start and three times for a stop, so its times depend on the spe
 |Event|Steps|
 |---|---|
 |Switchover|An operator requests a switchover. With `awseip`, that is `crm_resource --move`.|
-|Power loss|The active node loses power. The lab removes its replication link just before its \
-link to the client, so either solution can lose a write by chance.|
+|Power loss|The active node loses power. In the runs for version 0.4.0, the lab removed its \
+replication link just before its link to the client, so either solution could \
+lose a write by chance.|
 |Partition and merge|The nodes lose contact, but both reach AWS and the client. Without fencing, \
 they merge 25 s after the standby node tries to take the IP. With fencing, the fenced node is \
 started again. The measurement continues for 20 s, and until the cluster is \

@@ -120,7 +120,9 @@ def _build_mac(number: int, link: int) -> str:
 
 def disconnect_node(number: int) -> None:
     """Remove both links of a node, as a power loss does."""
-    _run_ip([f"link del n{number}-ring", f"link del n{number}-aws"])
+    # Deleting a link takes time. In the opposite order, a database could acknowledge a write after
+    # it had lost its replica, so the number of lost writes would depend on chance.
+    _run_ip([f"link del n{number}-aws", f"link del n{number}-ring"])
 
 
 def move_to_bridge(numbers: list[int], bridge: str) -> None:
