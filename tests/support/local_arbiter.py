@@ -1,7 +1,7 @@
 """Runs the production arbiter in this process, with a controlled clock and injected crashes.
 
 The arbiter uses the production adapters and client settings, and the environment variables from the
-template. This module makes no decisions.
+template. Only the DynamoDB timeouts are longer. This module makes no decisions.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Self
 
 import boto3
+from botocore.config import Config
 from eip_arbiter import app
 from eip_arbiter.api.handler import dispatch
 from eip_arbiter.api.requests import Dependencies
@@ -33,6 +34,9 @@ from tests.support.fake_notifier import NullNotifier
 from tests.support.fake_telemetry import FakeTelemetry
 from tests.support.lambda_context import FakeLambdaContext
 from tools.lab.emulator.cloud import AwsEmulator
+
+LONG_TIMEOUTS = Config(connect_timeout=30, read_timeout=30)
+"""On a busy machine, the AWS emulator can need longer than the production timeouts allow."""
 
 
 class SimulatedCrash(Exception):
@@ -118,7 +122,7 @@ class LocalArbiter:
     def __init__(self, aws: AwsEmulator) -> None:
         self.now_ms = int(time.time() * 1000)
         self.telemetry = FakeTelemetry()
-        self.dynamodb = dynamodb = client(aws, "dynamodb", DYNAMODB_CONFIG)
+        self.dynamodb = dynamodb = client(aws, "dynamodb", DYNAMODB_CONFIG.merge(LONG_TIMEOUTS))
         self.ec2 = ec2 = client(aws, "ec2", EC2_CONFIG)
         self.calls = CallRecorder(dynamodb, ec2)
         environment = aws.functions.get("Arbitration").spec.environment

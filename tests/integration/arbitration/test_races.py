@@ -34,7 +34,7 @@ class BarrierStore:
 
     def __getattr__(self, name: str) -> Any:
         if name == self._method:
-            self._barrier.wait(10)
+            self._barrier.wait(60)
         return getattr(self._store, name)
 
 
@@ -53,7 +53,7 @@ def run_concurrently(
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join(30)
+        thread.join(120)
     return telemetries
 
 

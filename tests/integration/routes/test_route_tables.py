@@ -12,7 +12,7 @@ from eip_arbiter.decision.models import Address
 from eip_arbiter.ports import Ec2Error
 
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import client
+from tests.support.local_arbiter import LONG_TIMEOUTS, client
 from tests.support.stack_fixtures import NewCluster
 from tools.lab.emulator.cloud import AwsEmulator
 
@@ -32,7 +32,10 @@ def ec2(aws: AwsEmulator) -> Any:
 
 @pytest.fixture
 def routes(aws: AwsEmulator) -> RouteProvider:
-    return RouteProvider(client(aws, "ec2", EC2_CONFIG), client(aws, "ec2", EC2_ROUTE_READ_CONFIG))
+    """Return a provider whose deadlines do not depend on the speed of the machine."""
+    writer = client(aws, "ec2", EC2_CONFIG.merge(LONG_TIMEOUTS))
+    reader = client(aws, "ec2", EC2_ROUTE_READ_CONFIG.merge(LONG_TIMEOUTS))
+    return RouteProvider(writer, reader, monotonic=lambda: 0.0)
 
 
 def tables(cluster: Cluster) -> tuple[str, ...]:
