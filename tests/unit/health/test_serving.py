@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_arbiter.decision.models import FailoverRequest, Node
+from eip_arbiter.decision.models import FailoverRequest, Node, Phase
 from eip_arbiter.health.checker import ClusterHealth, HealthChecker
 from eip_arbiter.health.models import CheckResult
 from eip_arbiter.reconciler.alerts import update_alerts
@@ -86,6 +86,29 @@ def test_interrupted_service_is_down_without_a_grace_period(state: str, observer
     cluster = assess(*nodes)
     assert (cluster.severity, cluster.addresses[0].serving) == ("critical", "no")
     assert "nginx" in cluster.message
+
+
+ON_N2 = ServiceStatus((ServiceInstance("n2"),))
+ON_BOTH = ServiceStatus((ServiceInstance("n1"), ServiceInstance("n2")))
+
+
+@pytest.mark.parametrize(
+    ("previous", "target", "serving"),
+    [
+        pytest.param({"service": ON_BOTH}, {"service": ON_BOTH}, "unknown", id="running"),
+        pytest.param({"ago_ms": 60_000}, {"service": ON_BOTH}, "unknown", id="seen by its peer"),
+        pytest.param({"ago_ms": 60_000}, {"service": ON_N2}, "no", id="stopped"),
+        pytest.param({"ago_ms": 60_000}, {"service": ON_BOTH, **LOST_N1}, "no", id="lost"),
+        pytest.param({"public_ips": ()}, {"service": ON_BOTH}, "no", id="without the IP"),
+    ],
+)
+def test_unfinished_move_is_a_confirmed_outage_unless_the_previous_node_might_serve(
+    previous: dict[str, Any], target: dict[str, Any], serving: str
+) -> None:
+    move: dict[str, Any] = {"holder": N2, "phase": Phase.MOVING, "interface_id": n1().interface_id}
+    move["changed_at_ms"] = NOW - 20_000
+    cluster = assess(n1(**previous), n2(state="started", **target), at=move)
+    assert (cluster.severity, cluster.addresses[0].serving) == ("critical", serving)
 
 
 def test_hanging_stop_is_alerted_once_and_resolved_only_after_the_start() -> None:

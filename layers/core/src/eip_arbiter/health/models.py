@@ -86,8 +86,8 @@ class Problem:
             A problem that has a cause gets no alert of its own.
         silenced_until_ms: The time until which an operator has suppressed alerts, or 0 if the
             problem is not silenced.
-        is_unconfirmed: True for an outage during which no node is reporting. In that case, the
-            service might still be running on nodes that have lost contact with AWS.
+        is_unconfirmed: True for an outage during which clients might still be served, for example
+            by nodes that have lost contact with AWS.
         zone: The node's Availability Zone if the problem is an unreachable node, or else "".
         is_repair: True if `command` removes the cause on a node or in EC2, as `details` explains.
             `remediation` is then an alternative, which the dashboard can offer as a button.

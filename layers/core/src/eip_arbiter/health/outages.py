@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from eip_contract.service import INTERRUPTED_STATES, UNKNOWN
+from eip_contract.service import INTERRUPTED_STATES, RUNNING, UNKNOWN
 
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
@@ -40,7 +40,7 @@ class Outage:
     Attributes:
         reason: Why the service is down.
         since_ms: When the outage began, in milliseconds since the epoch, or 0 if that is unknown.
-        is_confirmed: False if the service might still be running, although no report shows that.
+        is_confirmed: False if clients might still be served, although no report proves that.
     """
 
     reason: str
@@ -156,7 +156,10 @@ def find_address_outage(context: RuleContext, findings: Ec2Findings) -> Outage |
         suffix = " because of API rate limiting" if address.throttled else ""
         if code := findings.dry_run_errors.get(address.holder or ""):
             suffix = f": {sanitize(code)}"
-        return Outage(f"EC2 {failure} {ip} to {holder_name}{suffix}", address.changed_at_ms)
+        reason = f"EC2 {failure} {ip} to {holder_name}{suffix}"
+        if previous := _find_serving_previous_node(context):
+            reason += f", but {previous.name} still runs the service and might have the IP"
+        return Outage(reason, address.changed_at_ms, is_confirmed=previous is None)
     reason = f"{ip} was moved away from {holder_name} outside the arbiter"
     if is_misplaced:
         age = format_age(context.now_ms - findings.at_ms)
@@ -170,6 +173,20 @@ def find_address_outage(context: RuleContext, findings: Ec2Findings) -> Outage |
     return (
         Outage(reason, 0) if is_missing and is_current and not address.false_drift_count else None
     )
+
+
+def _find_serving_previous_node(context: RuleContext) -> Node | None:
+    """Return a node that runs the service, and that an unfinished move might not have affected.
+
+    Such a node does not rule out an outage, because an EC2 call can fail after it took effect.
+    """
+    address = context.address
+    for node in context.possible_locations:
+        report = None if unreachable_reason(context, node) else node.report
+        ips = report.public_ips if report and address.private_ip_index is not None else None
+        if (ips is None or address.ip in ips) and observe_service(context, node).state == RUNNING:
+            return node
+    return None
 
 
 def _find_service_outage(context: RuleContext, node: Node) -> Outage | None:
