@@ -97,6 +97,9 @@ ON_BOTH = ServiceStatus((ServiceInstance("n1"), ServiceInstance("n2")))
     [
         pytest.param({"service": ON_BOTH}, {"service": ON_BOTH}, "unknown", id="running"),
         pytest.param({"ago_ms": 60_000}, {"service": ON_BOTH}, "unknown", id="seen by its peer"),
+        pytest.param(BLIND, {}, "unknown", id="restarted agent"),
+        pytest.param(NO_PACEMAKER, LOST_N1, "unknown", id="crashed Corosync"),
+        pytest.param(BOOTED, LOST_N1, "no", id="rebooted"),
         pytest.param({"ago_ms": 60_000}, {"service": ON_N2}, "no", id="stopped"),
         pytest.param({"ago_ms": 60_000}, {"service": ON_BOTH, **LOST_N1}, "no", id="lost"),
         pytest.param({"public_ips": ()}, {"service": ON_BOTH}, "no", id="without the IP"),

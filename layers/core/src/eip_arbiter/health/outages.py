@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from eip_contract.service import INTERRUPTED_STATES, RUNNING, UNKNOWN
+from eip_contract.service import INTERRUPTED_STATES, UNKNOWN
 
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
@@ -158,7 +158,7 @@ def find_address_outage(context: RuleContext, findings: Ec2Findings) -> Outage |
             suffix = f": {sanitize(code)}"
         reason = f"EC2 {failure} {ip} to {holder_name}{suffix}"
         if previous := _find_serving_previous_node(context):
-            reason += f", but {previous.name} still runs the service and might have the IP"
+            reason += f", but {previous.name} might still be serving clients"
         return Outage(reason, address.changed_at_ms, is_confirmed=previous is None)
     reason = f"{ip} was moved away from {holder_name} outside the arbiter"
     if is_misplaced:
@@ -176,7 +176,7 @@ def find_address_outage(context: RuleContext, findings: Ec2Findings) -> Outage |
 
 
 def _find_serving_previous_node(context: RuleContext) -> Node | None:
-    """Return a node that runs the service, and that an unfinished move might not have affected.
+    """Return a node that might still have both the service and the IP during an unfinished move.
 
     Such a node does not rule out an outage, because an EC2 call can fail after it took effect.
     """
@@ -184,7 +184,8 @@ def _find_serving_previous_node(context: RuleContext) -> Node | None:
     for node in context.possible_locations:
         report = None if unreachable_reason(context, node) else node.report
         ips = report.public_ips if report and address.private_ip_index is not None else None
-        if (ips is None or address.ip in ips) and observe_service(context, node).state == RUNNING:
+        outage = _find_node_outage(context, node) or _find_service_outage(context, node)
+        if not outage and (ips is None or address.ip in ips):
             return node
     return None
 
