@@ -43,12 +43,16 @@ class UpgradeContext(ProductionContext):
         """Run an installer, and restart the agent as the installer would with systemd."""
         self.cluster.shell(node, command)
         self.cluster.shell(node, "systemctl enable eip-agent.service")
-        self.cluster.node(node).kill("eip-agent", signal.SIGTERM)
-        self.start_agent(node)
+        self.restart_agent(node)
         version = self.cluster.shell(node, "eip-agent --version").split()[-1]
         is_old = self.cli_source == OLD_SOURCE
         self.expect((version == OLD_VERSION) == is_old, f"{node} has the CLI's version")
         self.wait(lambda: self.get_agent_version(node) == version, f"{node} reports {version}")
+
+    def restart_agent(self, node: str) -> None:
+        """Stop a node's agent cleanly, and start it again."""
+        self.cluster.node(node).kill("eip-agent", signal.SIGTERM)
+        self.start_agent(node)
 
     def get_agent_version(self, node: str) -> str | None:
         """Return the version in a node's last report, or None if it is unknown."""

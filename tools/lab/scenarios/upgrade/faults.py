@@ -56,6 +56,9 @@ def _merge_after_takeover(ctx: UpgradeContext) -> None:
     ctx.restore_aws()
     steps.merge(ctx)
     _wait_for_recovery(ctx)
+    # Both versions count this takeover as a false positive, and delay later failovers until the
+    # isolated node's agent restarts. The next scenario must begin as its baseline did.
+    ctx.restart_agent(ctx.active)
 
 
 def _lose_target(ctx: UpgradeContext) -> None:
