@@ -33,6 +33,11 @@ def _switch_over(ctx: UpgradeContext) -> None:
 def _lose_power(ctx: UpgradeContext) -> None:
     ctx.may_lose_writes = True
     ctx.power_off_active_node()
+    # If the standby node lacks AWS, its first report must not race with its detection of the loss.
+    ctx.wait(
+        lambda: (view := ctx.cluster.view(ctx.standby)) and ctx.active not in view.online,
+        f"{ctx.standby} detects the loss",
+    )
     ctx.restore_aws()
     ctx.wait_until_served(ctx.standby, seconds=_RECOVERY_SECONDS)
     _wait_for_recovery(ctx)
@@ -52,6 +57,8 @@ def _merge(ctx: UpgradeContext) -> None:
 
 
 def _merge_after_takeover(ctx: UpgradeContext) -> None:
+    # With version 0.3.0, the node that keeps the service depends on the DC after the merge.
+    ctx.pacemaker.favor_in_elections(ctx.standby)
     ctx.wait_until_served(steps.isolate_active_node(ctx))
     ctx.restore_aws()
     steps.merge(ctx)
@@ -109,6 +116,7 @@ class Fault(NamedTuple):
         active: The active node at the start. It is fixed, because Pacemaker prefers n1 in a tie.
         variants: The variants that support the fault. Empty means all of them.
         states: The states in which the fault is injected. Empty means all of them.
+        baseline_repeats: How often to measure the previous release.
     """
 
     name: str
@@ -117,6 +125,7 @@ class Fault(NamedTuple):
     active: str
     variants: Sequence[str] = ()
     states: Sequence[str] = ()
+    baseline_repeats: int = 1
 
 
 _UNFENCED = ("web", "overlay")
@@ -146,5 +155,8 @@ FAULTS = [
         _merge_after_takeover,
         "n1",
         _UNFENCED,
+        # The merge races with the isolated node's next monitor operation. With version 0.3.0 alone,
+        # the downtime therefore varies from 3 to 7 s, and the IP moves once or twice.
+        baseline_repeats=5,
     ),
 ]
