@@ -54,7 +54,6 @@ class Scenario(Generic[ContextT]):
         needs_settled_links: True if the timing depends on how fast Corosync detects the fault.
         variants: The variants that support the scenario. Empty means all of them.
         prepare: Changes the healthy cluster before the measurements begin.
-        repeats: How many times in a row each run of the suite executes the scenario.
     """
 
     name: str
@@ -63,7 +62,6 @@ class Scenario(Generic[ContextT]):
     needs_settled_links: bool = False
     variants: Sequence[str] = ()
     prepare: Callable[[ContextT], None] = lambda _context: None
-    repeats: int = 1
 
     def execute(
         self, context: ContextT, *, variant: str = "", run: int = 0, label: str = ""
@@ -122,11 +120,10 @@ class Suite(Generic[ContextT]):
         A failed scenario can leave faults behind, so the next one gets a new cluster.
         """
         pending = deque(
-            (run * self.by_name[name].repeats + repeat, name)
+            (run, name)
             for run in range(options.runs)
             for name in names
             if variant in (self.by_name[name].variants or self.variants)
-            for repeat in range(self.by_name[name].repeats)
         )
         while pending:
             with self.start_cluster(variant, options) as context:

@@ -44,8 +44,7 @@ def _build_scenario(state: str, fault: Fault) -> Scenario[UpgradeContext]:
         ctx.record(ip_moves=len(ctx.world.moves(RESOURCE, since)))
 
     name, title = f"{state}.{fault.name}", f"{fault.title} ({state})"
-    repeats = fault.baseline_repeats if state == "baseline" else 1
-    return Scenario(name, title, run, variants=fault.variants, prepare=prepare, repeats=repeats)
+    return Scenario(name, title, run, variants=fault.variants, prepare=prepare)
 
 
 def _compare_with_baseline(results: Sequence[Result]) -> None:

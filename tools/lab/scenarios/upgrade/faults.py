@@ -57,11 +57,12 @@ def _merge(ctx: UpgradeContext) -> None:
 
 
 def _merge_after_takeover(ctx: UpgradeContext) -> None:
-    # With version 0.3.0, the node that keeps the service depends on the DC after the merge.
-    ctx.pacemaker.favor_in_elections(ctx.standby)
     ctx.wait_until_served(steps.isolate_active_node(ctx))
-    ctx.restore_aws()
     steps.merge(ctx)
+    # With AWS, the isolated node's next monitor operation would fail, and race with the merge.
+    # Version 0.3.0 then has anywhere from 0.3 to 7 s of downtime, which cannot serve as a baseline.
+    ctx.wait_for_log(f"Result of stop operation for {RESOURCE} ")
+    ctx.restore_aws()
     _wait_for_recovery(ctx)
     # Both versions count this takeover as a false positive, and delay later failovers until the
     # isolated node's agent restarts. The next scenario must begin as its baseline did.
@@ -116,7 +117,6 @@ class Fault(NamedTuple):
         active: The active node at the start. It is fixed, because Pacemaker prefers n1 in a tie.
         variants: The variants that support the fault. Empty means all of them.
         states: The states in which the fault is injected. Empty means all of them.
-        baseline_repeats: How often to measure the previous release.
     """
 
     name: str
@@ -125,7 +125,6 @@ class Fault(NamedTuple):
     active: str
     variants: Sequence[str] = ()
     states: Sequence[str] = ()
-    baseline_repeats: int = 1
 
 
 _UNFENCED = ("web", "overlay")
@@ -155,8 +154,5 @@ FAULTS = [
         _merge_after_takeover,
         "n1",
         _UNFENCED,
-        # The merge races with the isolated node's next monitor operation. With version 0.3.0 alone,
-        # the downtime therefore varies from 3 to 7 s, and the IP moves once or twice.
-        baseline_repeats=5,
     ),
 ]
