@@ -19,6 +19,8 @@ from tools.lab.solutions import RESOURCE
 _RECOVERY_SECONDS = 90.0
 # An agent bans a peer 6 s after it has seen the peer's failed instance.
 _BAN_SECONDS = 12.0
+# Pacemaker has reacted to the duplicate instances about 6 s after a merge.
+_MERGE_SECONDS = 8.0
 
 
 def _switch_over(ctx: UpgradeContext) -> None:
@@ -61,7 +63,7 @@ def _merge_after_takeover(ctx: UpgradeContext) -> None:
     steps.merge(ctx)
     # With AWS, the isolated node's next monitor operation would fail, and race with the merge.
     # Version 0.3.0 then has anywhere from 0.3 to 7 s of downtime, which cannot serve as a baseline.
-    ctx.wait_for_log(f"Result of stop operation for {RESOURCE} ")
+    time.sleep(_MERGE_SECONDS)
     ctx.restore_aws()
     _wait_for_recovery(ctx)
     # Both versions count this takeover as a false positive, and delay later failovers until the
