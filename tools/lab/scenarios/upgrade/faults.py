@@ -19,8 +19,9 @@ from tools.lab.solutions import RESOURCE
 _RECOVERY_SECONDS = 90.0
 # An agent bans a peer 6 s after it has seen the peer's failed instance.
 _BAN_SECONDS = 12.0
-# Pacemaker has reacted to the duplicate instances about 6 s after a merge.
-_MERGE_SECONDS = 8.0
+# A transition that stops nginx takes a little more than a second.
+_TRANSITION_SECONDS = 2.0
+_AWS_OUTAGE_SECONDS = 6.0
 
 
 def _switch_over(ctx: UpgradeContext) -> None:
@@ -61,9 +62,13 @@ def _merge(ctx: UpgradeContext) -> None:
 def _merge_after_takeover(ctx: UpgradeContext) -> None:
     ctx.wait_until_served(steps.isolate_active_node(ctx))
     steps.merge(ctx)
+    # With version 0.3.0, the second transition after the merge stops the remaining instance. Any
+    # change to the CIB starts that transition, so make a change at the same time in every run.
+    time.sleep(_TRANSITION_SECONDS)
+    ctx.pacemaker.run(f"attrd_updater --name lab-merged-at --update {time.time():.0f}")
     # With AWS, the isolated node's next monitor operation would fail, and race with the merge.
     # Version 0.3.0 then has anywhere from 0.3 to 7 s of downtime, which cannot serve as a baseline.
-    time.sleep(_MERGE_SECONDS)
+    time.sleep(_AWS_OUTAGE_SECONDS)
     ctx.restore_aws()
     _wait_for_recovery(ctx)
     # Both versions count this takeover as a false positive, and delay later failovers until the
