@@ -6,6 +6,7 @@ Each function returns when the cluster has recovered without an administrator's 
 from __future__ import annotations
 
 import time
+import xml.etree.ElementTree as ET
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
@@ -22,6 +23,10 @@ _BAN_SECONDS = 12.0
 # A transition that stops nginx takes a little more than a second.
 _TRANSITION_SECONDS = 2.0
 _AWS_OUTAGE_SECONDS = 6.0
+# The isolated node's agent learns of the takeover and requests a probe 19 to 25 s after the fault.
+# If a monitor operation runs between those two events, version 0.3.0 must clean up its failure
+# instead, which takes 3 s longer. This time for a monitor operation avoids that race.
+_MONITOR_AFTER_FAULT_SECONDS = 26.5
 
 
 def _switch_over(ctx: UpgradeContext) -> None:
@@ -59,7 +64,20 @@ def _merge(ctx: UpgradeContext) -> None:
     _wait_for_recovery(ctx)
 
 
+def _wait_until_monitor_is_due_in(ctx: UpgradeContext, seconds: float) -> None:
+    """Wait until one of the IP's monitor operations on the active node is `seconds` away."""
+    xpath = (
+        f"//node_state[@uname='{ctx.active}']//lrm_resource[@id='{RESOURCE}']"
+        "/lrm_rsc_op[@interval!='0' and @rc-code='0']"
+    )
+    monitor = ET.XML(ctx.pacemaker.run(f'cibadmin --query --xpath "{xpath}"')).attrib
+    # Pacemaker records only the first run of a recurring operation whose result stays the same.
+    first_run_at, interval_seconds = int(monitor["last-rc-change"]), int(monitor["interval"]) / 1000
+    time.sleep((first_run_at - seconds - time.time()) % interval_seconds)
+
+
 def _merge_after_takeover(ctx: UpgradeContext) -> None:
+    _wait_until_monitor_is_due_in(ctx, _MONITOR_AFTER_FAULT_SECONDS)
     ctx.wait_until_served(steps.isolate_active_node(ctx))
     steps.merge(ctx)
     # With version 0.3.0, the second transition after the merge stops the remaining instance. Any
