@@ -31,6 +31,17 @@ def test_outcome_must_not_be_worse_than_the_baseline(
     assert result.ok is is_ok
 
 
+@pytest.mark.parametrize("fault", ["takeover", "merge-and-loss"])
+@pytest.mark.parametrize(("downtime_seconds", "is_ok"), [(7.9, True), (8.1, False)])
+def test_recovery_from_an_aws_outage_may_take_six_seconds_longer(
+    fault: str, downtime_seconds: float, *, is_ok: bool
+) -> None:
+    values = VALUES | {"downtime_seconds": downtime_seconds}
+    result = Result(f"new-stack.{fault}", "web", values=values)
+    SUITE.compare([Result(f"baseline.{fault}", "web", values=VALUES), result])
+    assert result.ok is is_ok
+
+
 def test_scenario_fails_without_the_baseline_of_its_variant() -> None:
     result = Result("new-stack.merge", "web", values=VALUES)
     SUITE.compare([Result("baseline.merge", "overlay", values=VALUES), result])

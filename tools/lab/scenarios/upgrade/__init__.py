@@ -23,8 +23,7 @@ from tools.lab.solutions import RESOURCE
 
 _COUNTS = ("restarts", "ip_moves", "fenced_nodes", "lost_writes", "failed_requests")
 """The measurements that are compared without a tolerance."""
-_TOLERANCE_SECONDS = 3.0
-"""Allows for Corosync's detection time, a cold start, EC2's latency and the client's timeouts."""
+_FAULT_BY_NAME = {fault.name: fault for fault in FAULTS}
 
 
 def _take_all_steps(ctx: UpgradeContext) -> None:
@@ -67,7 +66,7 @@ def _compare_with_baseline(results: Sequence[Result]) -> None:
             statistics.median(r.values["downtime_seconds"] for r in each)
             for each in (runs, baseline)
         )
-        if new > (old + _TOLERANCE_SECONDS if old else 0):
+        if new > (old + _FAULT_BY_NAME[fault].tolerance_seconds if old else 0):
             problems = runs[-1].overruns if old else runs[-1].failures
             problems.append(f"the downtime is {new:g} s, but {old:g} s with {OLD_VERSION}")
 

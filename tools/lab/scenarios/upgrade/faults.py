@@ -6,7 +6,6 @@ Each function returns when the cluster has recovered without an administrator's 
 from __future__ import annotations
 
 import time
-import xml.etree.ElementTree as ET
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
@@ -23,10 +22,13 @@ _BAN_SECONDS = 12.0
 # A transition that stops nginx takes a little more than a second.
 _TRANSITION_SECONDS = 2.0
 _AWS_OUTAGE_SECONDS = 6.0
-# The isolated node's agent learns of the takeover and requests a probe 19 to 25 s after the fault.
-# If a monitor operation runs between those two events, version 0.3.0 must clean up its failure
-# instead, which takes 3 s longer. This time for a monitor operation avoids that race.
-_MONITOR_AFTER_FAULT_SECONDS = 26.5
+
+# Allows for Corosync's detection time, a cold start, EC2's latency and the client's timeouts.
+_TOLERANCE_SECONDS = 3.0
+# After AWS returns, the recovery also depends on when the agent next reports and polls, and on
+# whether a monitor operation fails before the agent requests a probe, which adds 3 s. With
+# version 0.3.0 alone, five runs of `takeover` had between 10.5 and 14.4 s of downtime.
+_AWS_RECOVERY_TOLERANCE_SECONDS = 6.0
 
 
 def _switch_over(ctx: UpgradeContext) -> None:
@@ -64,20 +66,7 @@ def _merge(ctx: UpgradeContext) -> None:
     _wait_for_recovery(ctx)
 
 
-def _wait_until_monitor_is_due_in(ctx: UpgradeContext, seconds: float) -> None:
-    """Wait until one of the IP's monitor operations on the active node is `seconds` away."""
-    xpath = (
-        f"//node_state[@uname='{ctx.active}']//lrm_resource[@id='{RESOURCE}']"
-        "/lrm_rsc_op[@interval!='0' and @rc-code='0']"
-    )
-    monitor = ET.XML(ctx.pacemaker.run(f'cibadmin --query --xpath "{xpath}"')).attrib
-    # Pacemaker records only the first run of a recurring operation whose result stays the same.
-    first_run_at, interval_seconds = int(monitor["last-rc-change"]), int(monitor["interval"]) / 1000
-    time.sleep((first_run_at - seconds - time.time()) % interval_seconds)
-
-
 def _merge_after_takeover(ctx: UpgradeContext) -> None:
-    _wait_until_monitor_is_due_in(ctx, _MONITOR_AFTER_FAULT_SECONDS)
     ctx.wait_until_served(steps.isolate_active_node(ctx))
     steps.merge(ctx)
     # With version 0.3.0, the second transition after the merge stops the remaining instance. Any
@@ -142,6 +131,7 @@ class Fault(NamedTuple):
         active: The active node at the start. It is fixed, because Pacemaker prefers n1 in a tie.
         variants: The variants that support the fault. Empty means all of them.
         states: The states in which the fault is injected. Empty means all of them.
+        tolerance_seconds: How much longer than the baseline's downtime the downtime may be.
     """
 
     name: str
@@ -150,6 +140,7 @@ class Fault(NamedTuple):
     active: str
     variants: Sequence[str] = ()
     states: Sequence[str] = ()
+    tolerance_seconds: float = _TOLERANCE_SECONDS
 
 
 _UNFENCED = ("web", "overlay")
@@ -170,6 +161,7 @@ FAULTS = [
         "n2",
         _UNFENCED,
         states=("baseline", "n1-downgraded"),
+        tolerance_seconds=_AWS_RECOVERY_TOLERANCE_SECONDS,
     ),
     Fault("failover", "Power loss on the active node", _lose_power, "n2"),
     Fault("merge", "Partition and merge", _merge, "n1"),
@@ -179,5 +171,6 @@ FAULTS = [
         _merge_after_takeover,
         "n1",
         _UNFENCED,
+        tolerance_seconds=_AWS_RECOVERY_TOLERANCE_SECONDS,
     ),
 ]
