@@ -214,14 +214,6 @@ def build_suites() -> list[Suite]:
         ),
         Suite(
             "production",
-            "an upgrade and a rollback of one kind of cluster",
-            15,
-            lambda seed: f"{run} tools.lab run upgrade --variants {services[seed % 3]}",
-            program="fence_aws",
-            timeout_seconds=3 * BATCH_TIMEOUT_SECONDS,
-        ),
-        Suite(
-            "production",
             "faults during switchovers on one kind of cluster",
             15,
             lambda seed: f"{run} tools.lab run switchover --variants {move_variants[seed % 3]}",

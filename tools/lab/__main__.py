@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import dataclasses
-import fnmatch
 import signal
 import sys
 from collections.abc import Sequence
@@ -29,7 +28,6 @@ from tools.lab.scenarios import (
     quorum_comparison,
     recall,
     switchover,
-    upgrade,
 )
 from tools.lab.scenarios.results import (
     Result,
@@ -47,7 +45,6 @@ SUITES: dict[str, Suite[Any]] = {
     "switchover": switchover.SUITE,
     "merge": merge.SUITE,
     "onboarding": onboarding.SUITE,
-    "upgrade": upgrade.SUITE,
     "peers": peers.SUITE,
     "outages": outages.SUITE,
     "layouts": layouts.SUITE,
@@ -106,15 +103,10 @@ def _run_suite(args: argparse.Namespace) -> list[Result]:
 
 
 def _select(kind: str, selected: list[str] | None, available: Sequence[str]) -> Sequence[str]:
-    """Return the selected names, or all available names if none are selected.
-
-    If the selection contains a wildcard, the names are in their default order.
-    """
+    """Return the selected names, or all available names if none are selected."""
     for name in selected or ():
-        if not fnmatch.filter(available, name):
+        if name not in available:
             raise UsageError(f"unknown {kind} {name}; choose from {', '.join(available)}")
-    if selected and not set(selected) <= set(available):
-        return [name for name in available if any(fnmatch.fnmatch(name, p) for p in selected)]
     return selected or available
 
 
@@ -141,7 +133,7 @@ def _build_parser() -> argparse.ArgumentParser:
     run = commands.add_parser("run", help="run a suite of scenarios on real clusters (needs root)")
     for command, handler in ((demo, _run_demo), (run, _run_suite)):
         add = command.add_argument
-        add("--scenarios", nargs="+", metavar="NAME", help="run only these (* is a wildcard)")
+        add("--scenarios", nargs="+", metavar="NAME", help="run only these scenarios")
         add("--json", type=_parse_output_file, metavar="FILE", help="write the results to a file")
         add(
             "--verbose",

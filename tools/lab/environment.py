@@ -78,7 +78,6 @@ def real_cluster(
     tables: int = 3,
     layout: Layout = LAYOUTS["dual-stack"],
     minute_seconds: float = 60.0,
-    template: Path = ROOT / "template.yaml",
 ) -> Iterator[Environment]:
     """Start the AWS emulator and a cluster that has no agents and no resources yet.
 
@@ -94,7 +93,6 @@ def real_cluster(
         tables: The number of route tables for each overlay IP.
         layout: How the nodes reach AWS.
         minute_seconds: The length of a minute in EventBridge schedules.
-        template: The stack's template, which also selects the code of the functions.
     """
     worlds: list[World] = []
 
@@ -120,6 +118,7 @@ def real_cluster(
     )
     work_dir = sandbox.STATE / "aws"
     parameters = {"EnableOverlayIps": "true"} if overlays else {}
+    template = ROOT / "template.yaml"
     with AwsEmulator(
         template,
         work_dir=work_dir,

@@ -9,7 +9,6 @@ import subprocess
 import sys
 import uuid
 from dataclasses import dataclass
-from pathlib import Path
 
 from tools.lab.deployment import ROOT
 from tools.lab.emulator.cloud import AwsEmulator
@@ -57,14 +56,12 @@ class Mailbox:
         return emails
 
 
-def run_cli_process(
-    aws: AwsEmulator, *arguments: str, source: Path = ROOT
-) -> subprocess.CompletedProcess[str]:
-    """Run `eip-arbiter` from the source tree `source` with an operator's credentials."""
+def run_cli_process(aws: AwsEmulator, *arguments: str) -> subprocess.CompletedProcess[str]:
+    """Run `eip-arbiter` in a subprocess with an operator's credentials."""
     key, secret = aws.credentials("operator")
     environment = {
         "PATH": os.environ["PATH"],
-        "PYTHONPATH": str(source / "cli" / "src"),
+        "PYTHONPATH": str(ROOT / "cli" / "src"),
         "AWS_ENDPOINT_URL": aws.endpoint_url,
         "AWS_DEFAULT_REGION": aws.region,
         "AWS_ACCESS_KEY_ID": key,

@@ -183,16 +183,6 @@ class AwsEmulator:
         self._function_log.close()
         AwsEmulator._running = False
 
-    def update_stack(self, template: Path) -> None:
-        """Update the stack in place to another template and its code, with the same parameters.
-
-        Raises:
-            TemplateError: The template is invalid, or the emulator does not support a change.
-        """
-        stack = Stack(translate(template, self._parameters, self.region), self.context, self.stack)
-        stack.deploy()
-        self.template, self.stack, self.outputs = template, stack, stack.outputs
-
     def client(self, service: str, principal: str = "operator", **config: Any) -> Any:
         """Return a boto3 client that calls the emulator as `principal`.
 

@@ -68,14 +68,14 @@ class Functions:
         Raises:
             WireError: The function does not exist.
         """
-        for function in list(self.by_name.values()):  # A stack update can add or delete a function.
+        for function in self.by_name.values():
             if name in {function.spec.logical_id, function.spec.name, function.spec.arn}:
                 return function
         raise WireError("ResourceNotFoundException", f"Function not found: {name}", 404)
 
     def check_invoke_permission(self, arn: str, principal: str, source_arn: str) -> str | None:
         """Return an error code if an AWS service cannot invoke the function, or None if it can."""
-        function = next((f for f in list(self.by_name.values()) if f.spec.arn == arn), None)
+        function = next((f for f in self.by_name.values() if f.spec.arn == arn), None)
         if function is None:
             return "RESOURCE_NOT_FOUND"
         allowed = {(principal, source_arn), (principal, "")} & set(function.permissions)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from tools.lab.emulator import custom_resources
 from tools.lab.emulator.alarms import UnsupportedAlarmError
-from tools.lab.emulator.deployment import RefAndAttributes, ResourceRequest, StackContext
+from tools.lab.emulator.deployment import RefAndAttributes, ResourceRequest
 from tools.lab.emulator.ec2_resources import EC2_CREATORS
 from tools.lab.emulator.intrinsics import TemplateError
 from tools.lab.emulator.pool import AsyncPolicy, Function
@@ -289,18 +289,8 @@ CREATORS: dict[str, Callable[[ResourceRequest], RefAndAttributes]] = {
     "AWS::SQS::Queue": _create_queue,
 }
 
-UPDATERS: dict[str, Callable[[ResourceRequest], object]] = {
-    "AWS::CloudWatch::Dashboard": _create_dashboard,
-    "AWS::IAM::Role": record,
+UPDATERS: dict[str, Callable[[ResourceRequest], None]] = {
     "AWS::Lambda::Function": _update_function,
     "AWS::Logs::LogGroup": _set_log_retention,
 }
 """The resource types that a stack update can change in place."""
-
-DELETERS: dict[str, Callable[[StackContext, str], object]] = {
-    "AWS::Lambda::Function": lambda context, name: context.functions.by_name.pop(name).kill(),
-    "AWS::Logs::LogGroup": lambda context, name: context.client("logs").delete_log_group(
-        logGroupName=name
-    ),
-}
-"""The resource types that a stack update can delete. Each function takes the resource's `Ref`."""

@@ -19,13 +19,13 @@ from botocore.exceptions import ClientError, ParamValidationError
 from tools.lab.emulator.deployment import Resource, ResourceRequest, StackContext
 from tools.lab.emulator.ec2_resources import get_ipv6_blocks
 from tools.lab.emulator.intrinsics import NO_VALUE, Resolver, TemplateError
-from tools.lab.emulator.resources import CREATORS, DELETERS, RECORDED_ONLY, UPDATERS, record
+from tools.lab.emulator.resources import CREATORS, RECORDED_ONLY, UPDATERS, record
 from tools.lab.emulator.translate import translate
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from tools.lab.emulator.translate import Code, Translation
+    from tools.lab.emulator.translate import Translation
 
 
 class Stack:
@@ -35,7 +35,7 @@ class Stack:
         translation: The template and its parameters.
         context: The stack name and the account to deploy to.
         former: The existing stack, if this is an update. Changed resources are updated in place.
-            Replacement and the rollback of a failed update are not supported.
+            Replacement, deletion and rollback are not supported.
     """
 
     def __init__(
@@ -45,10 +45,8 @@ class Stack:
         self.outputs: dict[str, str] = {}
         self._translation, self.parameters = translation, translation.parameters
         self._template = translation.template
-        self.code: Mapping[str, Code] = translation.code
         self._context = context
         self._former: Mapping[str, Resource] = former.resources if former else {}
-        self._has_new_code = former is not None and former.code != self.code
         self._in_progress: list[str] = []
         self._pseudo = {
             "AWS::AccountId": context.account_id,
@@ -88,14 +86,10 @@ class Stack:
             TemplateError: A resource cannot be created. Earlier resources are not rolled back.
         """
         definitions = self._template["Resources"]
-        enabled = {i for i, r in definitions.items() if self._is_enabled(r)}
-        removed = {
-            i: r
-            for i, r in self._former.items()
-            if i not in enabled and r.type not in RECORDED_ONLY
-        }
-        if permanent := sorted(i for i, r in removed.items() if r.type not in DELETERS):
-            raise TemplateError(f"the emulator cannot delete {permanent} in an update")
+        if removed := self._former.keys() - {
+            i for i, r in definitions.items() if self._is_enabled(r)
+        }:
+            raise TemplateError(f"the emulator cannot delete {sorted(removed)} in an update")
         supported = {*CREATORS, *RECORDED_ONLY}
         unsupported = {i: r["Type"] for i, r in definitions.items() if r["Type"] not in supported}
         if unsupported:
@@ -106,8 +100,6 @@ class Stack:
         for name, output in self._template.get("Outputs", {}).items():
             if self._is_enabled(output):
                 self._export(name, self._resolver.resolve(output))
-        for obsolete in reversed(removed.values()):
-            DELETERS[obsolete.type](self._context, obsolete.ref)
 
     def _export(self, output: str, resolved: Mapping[str, Any]) -> None:
         self.outputs[output] = str(resolved["Value"])
@@ -167,9 +159,7 @@ class Stack:
     def _update_existing(self, request: ResourceRequest) -> Resource | None:
         """Update a resource that the former stack contains. Return None if the resource is new."""
         existing = self._former.get(request.logical_id)
-        # On AWS, new code has a new S3 key. Here, the key stays the same and the folder changes.
-        has_new_code = self._has_new_code and request.type == "AWS::Lambda::Function"
-        if existing is None or (existing.properties == request.properties and not has_new_code):
+        if existing is None or existing.properties == request.properties:
             return existing
         if request.type in UPDATERS:
             UPDATERS[request.type](request)
@@ -193,14 +183,14 @@ class Stack:
         }
         layers = []
         for arn in properties.get("Layers", []):
-            code = self.code.get(keys.get(arn, ""))
+            code = self._translation.code.get(keys.get(arn, ""))
             if code is None:
                 raise TemplateError(f"layer {arn} is not defined by this template")
             if code.path is None:
                 self._context.log(f"layer {keys[arn]} is not built; using installed packages")
             else:
                 layers.append(code.path)
-        code = self.code[properties["Code"]["S3Key"]]
+        code = self._translation.code[properties["Code"]["S3Key"]]
         if code.path is None:
             raise TemplateError(f"{properties['Code']['S3Key']} has no folder to run from")
         return code.path, tuple(layers)

@@ -12,13 +12,12 @@ Each scenario reports these measurements:
 from __future__ import annotations
 
 import contextlib
-import shlex
 import subprocess
 import time
 from collections.abc import Iterator
 from typing import Any, TypeVar
 
-from tools.lab.deployment import CLUSTER_ID, ROOT
+from tools.lab.deployment import CLUSTER_ID
 from tools.lab.environment import Environment, start_agent
 from tools.lab.mailbox import run_cli_process
 from tools.lab.production.client import Client
@@ -50,7 +49,6 @@ class ProductionContext(RealContext):
         is_control: True if the cluster does not use EIP Arbiter.
         may_lose_writes: Set by a scenario whose fault can defeat asynchronous replication.
         permanent_constraints: The IDs of the location constraints that `restore` keeps.
-        cli_source: The source tree from which `run_cli` runs the CLI.
     """
 
     timeout_seconds = 180.0
@@ -70,7 +68,6 @@ class ProductionContext(RealContext):
         self.is_control = is_control
         self.may_lose_writes = False
         self.permanent_constraints: set[str] = set()
-        self.cli_source = ROOT
         self._observed_since = time.monotonic()
 
     # Actions
@@ -89,17 +86,9 @@ class ProductionContext(RealContext):
     def run_cli(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         """Run `eip-arbiter`, and add the command and its output to the timeline."""
         self.log(f"$ eip-arbiter {' '.join(arguments)}")
-        process = run_cli_process(self.aws, *arguments, source=self.cli_source)
+        process = run_cli_process(self.aws, *arguments)
         lines = filter(None, (process.stderr + process.stdout).splitlines())
         self.log("\n            ".join([f"The CLI exits with code {process.returncode}:", *lines]))
-        return process
-
-    def run_agent_command(self, node: str, *arguments: str) -> subprocess.CompletedProcess[str]:
-        """Run `eip-agent` as root, and add the command and its output to the timeline."""
-        self.log(f"{node}# eip-agent {shlex.join(arguments)}")
-        process = self.cluster.run(node, ["eip-agent", *arguments], check=False, seconds=600)
-        lines = filter(None, (process.stdout + process.stderr).splitlines())
-        self.log("\n            ".join([f"It exits with code {process.returncode}:", *lines]))
         return process
 
     def kill_agent(self, node: str) -> None:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import contextlib
+import shlex
+import subprocess
 import time
 from collections.abc import Iterator
 
@@ -53,6 +55,14 @@ class OnboardingContext(ProductionContext):
             moves = self.world.moves(self.variant.client_resource, since)
             self.expect(not moves, f"the IP does not move in the step {name}")
             self.expect(self.count_restarts() == restarts, f"no restart in the step {name}")
+
+    def run_agent_command(self, node: str, *arguments: str) -> subprocess.CompletedProcess[str]:
+        """Run `eip-agent` as root, and add the command and its output to the timeline."""
+        self.log(f"{node}# eip-agent {shlex.join(arguments)}")
+        process = self.cluster.run(node, ["eip-agent", *arguments], check=False, seconds=600)
+        lines = filter(None, (process.stdout + process.stderr).splitlines())
+        self.log("\n            ".join([f"It exits with code {process.returncode}:", *lines]))
+        return process
 
     def wait_until_status_agrees(self) -> None:
         """Wait until the status is OK, and names the node that serves the client."""
