@@ -16,7 +16,6 @@ import sys
 import time
 from collections.abc import Iterable, Iterator
 
-from tests.simulation import digests
 from tests.simulation.setups import Setup, make_setup
 from tests.simulation.shrink import shrink
 from tests.simulation.summary import Summary, write_json
@@ -51,28 +50,7 @@ def main() -> int:
     parser.add_argument(
         "--no-shrink", action="store_true", help="do not reduce a failing seed to fewer faults"
     )
-    parser.add_argument(
-        "--digests",
-        choices=("compare", "record"),
-        help="compare the seeds with their recorded digests, or record all digests again",
-    )
-    parser.add_argument("--events", action="store_true", help="print the events of seed --first")
-    parser.add_argument(
-        "--diff",
-        nargs="?",
-        const="",
-        metavar="COMMIT",
-        help="print the first event of seed --first that differs from COMMIT "
-        "(by default, the commit that recorded the digests)",
-    )
     arguments = parser.parse_args()
-    if arguments.digests:
-        return check_digests(arguments)
-    if arguments.diff is not None:
-        return digests.diff(arguments.first, arguments.diff)
-    if arguments.events:
-        print("\n".join(run(make_setup(arguments.first), keep_timeline=True).event_lines))
-        return 0
     if arguments.timeline:
         setup = make_setup(arguments.first)
         result = run(setup, keep_timeline=True)
@@ -80,13 +58,6 @@ def main() -> int:
         print(f"violations: {result.violations or 'none'}")
         return bool(result.violations)
     return run_and_summarize(arguments)
-
-
-def check_digests(arguments: argparse.Namespace) -> int:
-    """Compare or record digests. Recording runs all seeds, so the file describes one version."""
-    if arguments.digests == "record":
-        return digests.record(list(run_seeds(digests.RECORDED_SEEDS, arguments.jobs)))
-    return digests.compare(list(run_seeds(select_seeds(arguments), arguments.jobs)))
 
 
 def select_seeds(arguments: argparse.Namespace) -> list[int]:

@@ -51,14 +51,7 @@ from eip_arbiter.api.requests import Dependencies
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.arbitration.discovery import Discovery
 from eip_arbiter.arbitration.handler import ArbitrationHandler
-from eip_arbiter.arbitration.notifications import (
-    ADDRESS_MOVED,
-    EVENT,
-    HEARTBEAT,
-    PROBLEM_OPENED,
-    PROBLEM_RESOLVED,
-    Notification,
-)
+from eip_arbiter.arbitration.notifications import EVENT, Notification
 from eip_arbiter.aws.clients import (
     DYNAMODB_CONFIG,
     EC2_CONFIG,
@@ -95,7 +88,7 @@ from eip_arbiter.decision.models import (
 from eip_arbiter.decision.quorum_device import VoteDecision
 from eip_arbiter.decision.transition import InvariantViolatedError
 from eip_arbiter.health.checker import ClusterRecord
-from eip_arbiter.health.models import PROBLEM_KINDS, SEVERITIES, CheckResult, ProbeResult
+from eip_arbiter.health.models import CheckResult, ProbeResult
 from eip_arbiter.ports import (
     ALREADY_ASSOCIATED,
     Association,
@@ -115,13 +108,6 @@ from eip_contract.report import NodeReport
 from eip_contract.state import ClusterStatus
 from greenlet import getcurrent
 
-_EVENT_TYPES = {
-    ADDRESS_MOVED: "moved",
-    HEARTBEAT: "heartbeat",
-    PROBLEM_OPENED: "opened",
-    PROBLEM_RESOLVED: "resolved",
-}
-
 
 @cache
 def load_policy() -> Policy:
@@ -138,22 +124,9 @@ def load_policy() -> Policy:
     return read_settings(environment).policy
 
 
-def describe_notification(notification: Notification) -> dict[str, str | int]:
-    """Return a notification's fields for the digest.
-
-    The kind and severity of a problem are given by their rank, so that they can be renamed.
-    """
-    detail = notification.detail
-    fields: dict[str, str | int] = {"type": _EVENT_TYPES[notification.detail_type]}
-    if notification.detail_type in (PROBLEM_OPENED, PROBLEM_RESOLVED):
-        fields["problem"] = PROBLEM_KINDS.index(detail["kind"])
-        fields["severity"] = SEVERITIES.index(detail["severity"])
-    return fields
-
-
 def classify_write(
     before: ClusterState, after: ClusterState, entry: HistoryEntry | None
-) -> Literal["decision", "pause", "tag-sync", "other"]:
+) -> Literal["decision", "pause", "other"]:
     """Return the purpose of the `Store.write` call in progress.
 
     The invariants apply only to decisions about an address. A tag sync can make the same change to
@@ -167,7 +140,7 @@ def classify_write(
     while frame and not frame.f_globals["__name__"].startswith("eip_arbiter."):
         frame = frame.f_back
     is_tag_sync = frame is not None and frame.f_globals["__name__"] == Discovery.__module__
-    return "tag-sync" if is_tag_sync else "decision"
+    return "other" if is_tag_sync else "decision"
 
 
 def get_incarnation(agent: Agent) -> int:
@@ -189,10 +162,6 @@ def get_pending_cleanups(agent: Agent) -> list[str]:
     """Return the resources whose refused start the agent still has to clean up."""
     source: Any = agent._source
     return list(source._cleanup.resources)
-
-
-DIGEST_OUTCOMES = {"canceled": "cancelled", "removed": "forgotten"}
-"""The earlier names of renamed outcomes, with which the digests were recorded."""
 
 
 class _TimelineHandler(logging.Handler):

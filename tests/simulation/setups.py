@@ -1,8 +1,7 @@
 """Derives the setup of a run from its seed: the clusters, their settings and the faults.
 
-The recorded digests and the seeds in regression tests depend on the order of the random draws and
-on the strings that seed each generator. Give a new feature its own generator, so that the other
-seeds keep their setups.
+The seeds in regression tests depend on the order of the random draws and on the strings that seed
+each generator. Give a new feature its own generator, so that the other seeds keep their setups.
 """
 
 # ruff: noqa: S311 - runs must be reproducible, and no random value is a secret

@@ -15,7 +15,6 @@ from contextlib import closing
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from tests.simulation.event_log import EventLog
 from tests.simulation.faults.basic_faults import FaultContext
 from tests.simulation.faults.error_rates import ErrorRates
 from tests.simulation.faults.schedules import INJECTORS, Fault
@@ -224,8 +223,6 @@ class Result:
     simulated_seconds: float = 0.0
     events: int = 0
     timeline: list[str] = field(default_factory=list)
-    event_lines: list[str] = field(default_factory=list)
-    digest: str = ""
 
 
 class World:
@@ -235,7 +232,6 @@ class World:
         self.setup = setup
         self.result = Result(setup)
         self._keep_timeline = keep_timeline
-        self.event_log = EventLog(keep_lines=keep_timeline)
         self.loop = clock.CURRENT.loop = DeviceLoop() if setup.has_quorum_device else Loop()
         self.rng = random.Random(f"{setup.seed} world")
         self.error_rates = ErrorRates(
@@ -298,13 +294,11 @@ class World:
         result.allowances_used = self.observer.allowances.used
         result.error_counts = self.error_rates.error_counts
         result.simulated_seconds, result.events = self.loop.now, self.loop.events
-        result.event_lines, result.digest = self.event_log.lines, self.event_log.digest
         return result
 
     def _start_fault(self, fault: Fault) -> None:
         cluster = self.clusters[fault.cluster]
         self.log(f"FAULT {fault}")
-        self._record_fault("fault-start", fault)
         self.result.injected[fault.kind] += 1
         self.observer.on_fault_start(cluster, fault)
         end = INJECTORS[fault.kind](FaultContext(self, cluster, fault))
@@ -313,14 +307,8 @@ class World:
 
     def _end_fault(self, fault: Fault, end: Any) -> None:
         self.log(f"fault ended: {fault}")
-        self._record_fault("fault-end", fault)
         self.observer.on_fault_end(self.clusters[fault.cluster], fault)
         end()
-
-    def _record_fault(self, kind: str, fault: Fault) -> None:
-        """Identify the fault by its position in the schedule, so that faults can be renamed."""
-        node = self.clusters[fault.cluster].node(fault)
-        self.observer.record(kind, node=node.key, fault=self.setup.faults.index(fault))
 
     def _end_all_faults(self) -> None:
         """End all faults, and restart the nodes and services that are down."""

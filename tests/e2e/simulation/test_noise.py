@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from typing import Any
 
 import pytest
@@ -9,8 +10,8 @@ import pytest
 from tests.e2e.exhaustive.test_control_plane_noise import assert_unchanged
 from tests.simulation.faults.schedules import Fault
 from tests.simulation.scripted_run import make_scripted_setup
-from tests.simulation.setups import make_setup
-from tests.simulation.world import run
+from tests.simulation.setups import Setup, make_setup
+from tests.simulation.world import World
 from tests.support.noise import VARIANTS, Noise
 
 pytestmark = pytest.mark.timeout(900)
@@ -29,9 +30,18 @@ SIMULATIONS = (
 )
 
 
+def observe_run(setup: Setup) -> tuple[Any, ...]:
+    """Return what happened in a run and when, without the text of any message."""
+    world = World(setup)
+    with closing(world.loop):
+        result = world.run()
+    observer, history = world.observer, world.region.store.history.values()
+    decisions = [(entry.at_ms, entry.resource, entry.term, entry.rule) for entry in history]
+    return result, decisions, observer.sent_at, observer.ec2_calls, observer.alert_counts
+
+
 def compute_timelines() -> dict[str, Any]:
-    results = enumerate(map(run, SIMULATIONS))
-    return {f"run {number}": (each.digest, each.violations) for number, each in results}
+    return {f"run {number}": observe_run(setup) for number, setup in enumerate(SIMULATIONS)}
 
 
 @pytest.mark.parametrize("variant", ["random", "completed request"])

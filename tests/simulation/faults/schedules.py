@@ -1,7 +1,7 @@
 """The tables of all fault kinds, and the functions that build random schedules from them.
 
 A schedule is a list of plain values, so a failing run can be repeated with one fault removed. The
-recorded digests depend on the sequence of the entries in the tables, and on how their names sort.
+seeds in regression tests depend on the order of the tables' entries, and on how their names sort.
 """
 
 from __future__ import annotations

@@ -54,7 +54,6 @@ class NodeObserver(Observer):
     ) -> None:
         """Record and check the result of a resource agent action."""
         self.world.log(f"{node.key}: {action} {resource} -> {code}")
-        self.record("ocf-action", node=node.key, resource=resource, action=action, exit=code)
         if action == "stop" and code == 0:
             self.on_resource_stopped(node, resource)
         if action in ("start", "monitor") and code == 0:
@@ -90,7 +89,6 @@ class NodeObserver(Observer):
 
     def on_report_sent(self, node: Node, report: NodeReport) -> None:
         """Record a report, together with the resources that are actually running on its node."""
-        self._record_report(node, report)
         key = (report.instance_id, report.incarnation, report.seq)
         if self._sent_reports.get(key) != report:
             # A forged report may already have used this incarnation and sequence number.
@@ -116,18 +114,6 @@ class NodeObserver(Observer):
                 }
         if node.agent and report is node.agent.last_report:
             self.report_checker.on_report_sent(node, report)
-
-    def _record_report(self, node: Node, report: NodeReport) -> None:
-        states = (f"{name}:{each.state}" for name, each in sorted(report.resources.items()))
-        self.record(
-            "report-sent",
-            node=node.key,
-            seq=report.seq,
-            resources=",".join(states),
-            claims=",".join(sorted(report.pending_claims)),
-            suspects=",".join(sorted(suspect.node_name for suspect in report.suspects)),
-            next_ms=report.next_report_within_ms,
-        )
 
     def _has_just_changed(self, node: Node, resource: str) -> bool:
         """Return True after a recent change that the agent sees only at its next poll."""

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any
 
 from eip_contract.report import NodeReport
 
-from tests.simulation.event_log import Field
 from tests.simulation.invariants import bounds
 from tests.simulation.model.clock import EPOCH_SECONDS
 from tests.simulation.model.ec2 import AssociationChange
@@ -145,10 +144,6 @@ class Observer:
     def now(self) -> float:
         """The simulation time in seconds, which no clock fault affects."""
         return self.world.loop.now
-
-    def record(self, kind: str, /, **fields: Field) -> None:
-        """Add an event to the run's event log, and so to its digest."""
-        self.world.event_log.record(self.now, kind, **fields)
 
     def check(self, invariant: Callable[..., str | None], *arguments: Any) -> None:
         """Evaluate an invariant, and record its violation or the allowances that it needed.

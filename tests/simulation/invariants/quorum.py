@@ -75,7 +75,6 @@ class QuorumChecker:
 
     def _on_vote(self, node: Node, is_cast: bool) -> None:
         observer = self._observer
-        observer.record("vote", node=node.key, cast=is_cast)
         if is_cast:
             observer.check(check_one_vote_is_cast, node)
             self._count("votes cast")

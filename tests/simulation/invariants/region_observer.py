@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import functools
-import re
 from typing import TYPE_CHECKING, Any
 
 from eip_contract.report import NodeReport
@@ -19,7 +18,6 @@ if TYPE_CHECKING:
     from tests.simulation.model.lambda_runtime import Invocation
     from tests.simulation.model.routes import RouteChange
 
-RULE_ID = re.compile(r"R\d{3}")
 MINUTE_SECONDS = 60.0
 FOLLOWS_PACEMAKER = ("R050", "R061")
 """Rules by which an address follows a resource that Pacemaker moved."""
@@ -30,8 +28,6 @@ class RegionObserver(Observer):
 
     def on_report_received(self, report: NodeReport, received_at_ms: int, outcome: Any) -> None:
         """Record the arbiter's attempt to store a report."""
-        sender, is_stored = self.node(report.instance_id).key, isinstance(outcome, Committed)
-        self.record("report-received", node=sender, seq=report.seq, stored=is_stored)
         if self.world.region.uses_replaced_table:
             return
         self.recent_reports.append(report)
@@ -58,7 +54,6 @@ class RegionObserver(Observer):
 
     def on_commit(self, before: ClusterState, after: Address, decision_state: ClusterState) -> None:
         """Check and record a commit. `decision_state` is the state that the arbiter had read."""
-        self._record_address("commit", before.cluster_id, after)
         old = before.addresses[after.resource]
         key = (after.allocation_id, after.term)
         if self.world.region.uses_replaced_table:
@@ -116,22 +111,6 @@ class RegionObserver(Observer):
         self.grants[key] = Grant(self.now, after.holder, old, after)
         self.last_granted[after.allocation_id] = (self.now, old.holder)
 
-    def record_rule(self, label: str) -> None:
-        """Record the rule that the arbiter logged. Other log labels may be reworded."""
-        if RULE_ID.fullmatch(label):
-            self.record("decision", rule=label)
-
-    def _record_address(self, kind: str, cluster_id: str, address: Address) -> None:
-        self.record(
-            kind,
-            cluster=cluster_id,
-            resource=address.resource,
-            rule=address.rule,
-            term=address.term,
-            active=self.node(address.holder).key if address.holder else None,
-            requested=self.node(address.request.target).key if address.request else None,
-        )
-
     def _update_grant_statistics(self, old: Address, after: Address) -> None:
         result = self.world.result
         same_holder_suffix = "" if after.holder != old.holder else " (same holder)"
@@ -157,7 +136,6 @@ class RegionObserver(Observer):
 
     def on_move_finished(self, snapshot: ClusterState, address: Address) -> None:
         """Check a move that the arbiter has just stored as finished."""
-        self._record_address("move-finished", snapshot.cluster_id, address)
         if self.world.region.uses_replaced_table:
             return
         self.check(safety.check_settled_ip_was_associated, snapshot.cluster_id, address.resource)
@@ -168,8 +146,6 @@ class RegionObserver(Observer):
 
     def on_association_changed(self, ip_change: AssociationChange) -> None:
         """Check and record an association change that the arbiter caused."""
-        target = ip_change.after.interface_id if ip_change.after else None
-        self.record("association-changed", address=ip_change.allocation_id, interface=target)
         self._check_ec2_change(ip_change)
         if ip_change.is_move:
             grant = self._find_grant(ip_change)
@@ -180,7 +156,6 @@ class RegionObserver(Observer):
         """Check and record a route change that the arbiter made for a cluster."""
         target = change.ip_change.after.interface_id if change.ip_change.after else None
         self.world.log(f"EC2: route {change.destination} in {change.table_id} -> {target}")
-        self.record("route-changed", table=change.table_id, to=change.destination, interface=target)
         self.check(safety.check_route_is_declared, cluster_id, change)
         if not change.ip_change.allocation_id:
             return
@@ -208,7 +183,6 @@ class RegionObserver(Observer):
 
     def on_ec2_call(self, kind: str, subject: str) -> None:
         """Count an EC2 call. Its subject is a floating IP, a cluster or an instance."""
-        self.record("ec2-call", call=kind, subject=subject)
         self.ec2_calls[kind, subject, int(self.now // MINUTE_SECONDS)] += 1
 
     def on_alert(self, kind: str, cluster_id: str, resource: str) -> None:
@@ -233,7 +207,6 @@ class RegionObserver(Observer):
 
     def on_registration(self, cluster_id: str) -> None:
         """Check the state after the arbiter registered a node and its cluster's floating IPs."""
-        self.record("registration", cluster=cluster_id)
         if (
             cluster_id not in self._clusters_with_duplicates
             and not self.world.region.uses_replaced_table
@@ -245,7 +218,6 @@ class RegionObserver(Observer):
 
     def on_pause_written(self, before: ClusterState, until_ms: int) -> None:
         """Check and record a write that pauses or resumes a cluster."""
-        self.record("pause", cluster=before.cluster_id, until_ms=until_ms)
         check = functools.partial(operators.check_pause_is_not_shortened, self, before, until_ms)
         for problem in self.allowances.evaluate(lambda: [check()]):
             self.record_violation(f"pause_is_not_shortened: {problem}")

@@ -196,7 +196,6 @@ class FakeTools:
     def _cibadmin(self, arguments: list[str]) -> tuple[int, str]:
         node = self._node
         if _is_change("cibadmin", arguments):
-            node.region.observer.record("cibadmin", node=node.key, action=arguments[0])
             node.cluster.change_bans(node.peer, arguments)
             return 0, ""
         if "--xpath" not in arguments:

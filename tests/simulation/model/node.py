@@ -261,7 +261,6 @@ class Node:
 
     def crm_resource(self, arguments: list[str]) -> tuple[int, str]:
         """Run `crm_resource`; return its exit status and output."""
-        self.region.observer.record("crm-resource", node=self.key, arguments=",".join(arguments))
         resource = arguments[arguments.index("--resource") + 1]
         group = self.cluster.configuration.group
         resource = group[0] if resource == GROUP else resource

@@ -33,7 +33,6 @@ from tests.simulation.model.region_ports import (
 from tests.simulation.model.route_client import create_mover_provider, create_reconciler_provider
 from tests.simulation.model.routes import RouteTables
 from tests.simulation.product import (
-    DIGEST_OUTCOMES,
     ELASTIC_IP,
     ROUTE_KIND,
     ApiHandler,
@@ -60,15 +59,14 @@ API_TIMEOUT_SECONDS = 25.0
 
 
 class Telemetry:
-    """Passes the arbiter's log to the timeline, and the rules that it applies to the digest."""
+    """Passes the arbiter's log to the timeline."""
 
-    def __init__(self, log: Callable[[str], None], record_rule: Callable[[str], None]) -> None:
-        self._log, self._record_rule = log, record_rule
+    def __init__(self, log: Callable[[str], None]) -> None:
+        self._log = log
 
     def info(self, message: str, **fields: Any) -> None:
-        """Record the rule for the digest, and add the line to the timeline."""
+        """Add the line to the timeline."""
         rule = fields.get("rule") or ""
-        self._record_rule(rule)
         self._log(f"arbiter: {rule}: {format_log_line(message, fields)}")
 
     def warning(self, message: str, **fields: Any) -> None:
@@ -124,7 +122,7 @@ class Region:
             store=ports,
             providers={ELASTIC_IP: ports.floating_ips},
             inventory=ports,
-            telemetry=Telemetry(log, observer.record_rule),
+            telemetry=Telemetry(log),
             policy=self.policy,
             clock=self.clock_ms,
             notifier=FakeNotifier(self),
@@ -165,14 +163,7 @@ class Region:
             sleep=lambda seconds: ports.wait(ports.invocation(), seconds),
         )
         handler = ApiHandler(dependencies)
-
-        def handle() -> dict[str, Any]:
-            response = handler(payload, self._context(request_id))
-            outcome = DIGEST_OUTCOMES.get(response["outcome"], response["outcome"])
-            self.observer.record("operator-response", outcome=outcome)
-            return response
-
-        self.call(handle, respond)
+        self.call(lambda: handler(payload, self._context(request_id)), respond)
 
     def publish_instance_state(self, instance_id: str, state: str) -> None:
         """Put EC2's notification of an instance's new state on the bus."""

@@ -33,7 +33,6 @@ from tests.simulation.product import (
     TaggedAddresses,
     TagScan,
     classify_write,
-    describe_notification,
 )
 
 if TYPE_CHECKING:
@@ -69,15 +68,6 @@ class ObservedStore(MemoryStore):
             self._record_write("pause", outcome)
             if isinstance(outcome, Committed) and stored and self.on_pause:
                 self.on_pause(stored, after.paused_until_ms)
-        if (
-            purpose == "tag-sync"
-            and self.is_retried
-            and stored
-            and stored.version != before.version
-        ):
-            # This is stricter than DynamoDB, where a retried tag sync can recognize its first
-            # attempt. The recorded digests depend on it.
-            return Conflict()
         return outcome
 
     def register(self, cluster_id: str, node: Node, addresses: tuple[Address, ...]) -> str | None:
@@ -135,7 +125,6 @@ class CountedEc2(ElasticIpPort):
 
     def dry_run(self, _allocation_id: str, interface_id: str, *_target: str) -> str | None:
         """Return the error code with which EC2 would refuse the move, or None."""
-        self._region.observer.record("ec2-call", call="dry-run", subject=interface_id)
         self._begin_call(DRY_RUN_SECONDS)
         if self._region.error_rates.should_inject("ec2_error"):
             raise Ec2Error("RequestLimitExceeded", "throttled", FailureKind.THROTTLED)
@@ -209,7 +198,6 @@ class FakeNotifier:
         if channel == EVENT:
             subject = notification.detail.get("resource") or notification.detail.get("key", "")
             observer, cluster_id = self._region.observer, notification.detail.get("cluster_id", "")
-            observer.record("alert", cluster=cluster_id, **describe_notification(notification))
             observer.on_alert(notification.detail_type, cluster_id, subject)
         return True
 
@@ -256,7 +244,6 @@ class Preflight(CountedEc2):
         }
 
     def _begin_describe(self) -> None:
-        self._region.observer.record("ec2-call", call="describe", subject=None)
         self._begin_call(DESCRIBE_SECONDS)
         if self._region.error_rates.should_inject("ec2_error"):
             raise Ec2Error("RequestLimitExceeded", "throttled", FailureKind.THROTTLED)

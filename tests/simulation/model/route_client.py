@@ -129,7 +129,6 @@ class RouteClient(SimulatedClient):
             ReadTimeoutError: The client timed out. The call may still take effect.
         """
         region, error_rates, invocation = self._region, self._region.error_rates, self.invocation()
-        region.observer.record("ec2-call", call=operation, subject=None)
         invocation.calls += 1
         number = invocation.calls
         for planned_failure in INVOCATION_FAILURES:

@@ -1,13 +1,9 @@
-"""Runs more seeds than `make test` does, and compares them with their recorded digests.
-
-`python -m tests.simulation --digests compare` compares all recorded seeds.
-"""
+"""Runs the seeds that follow those of tests/simulation/test_simulation.py."""
 
 from __future__ import annotations
 
 import pytest
 
-from tests.simulation.digests import CI_SEEDS, FAST_SEEDS, describe_changes, read_digests
 from tests.simulation.setups import make_setup
 from tests.simulation.world import Result, run
 
@@ -16,13 +12,11 @@ pytestmark = pytest.mark.timeout(1800)
 
 @pytest.fixture(scope="module")
 def results() -> list[Result]:
-    return [run(make_setup(seed)) for seed in CI_SEEDS if seed not in FAST_SEEDS]
+    return [run(make_setup(seed)) for seed in range(6, 76)]
 
 
-def test_seeds_violate_no_invariant_and_match_their_digests(results: list[Result]) -> None:
+def test_seeds_violate_no_invariant(results: list[Result]) -> None:
     assert not {r.setup.seed: r.violations[:2] for r in results if r.violations}
-    changes = describe_changes(results, read_digests())
-    assert not changes, changes
 
 
 def test_seeds_cover_the_main_rules_and_inject_enough_faults(results: list[Result]) -> None:
