@@ -48,7 +48,7 @@ ifeq ($(HAS_TEST_PATHS),)
 	@$(PY) -m tools.planted_bugs
 endif
 
-soak: $(VENV)/.soak ## Search for rare failures (MINUTES=60, ONLY=sim|cluster|production|hostile|spec|mutants|distros)
+soak: $(VENV)/.dev ## Search for rare failures (MINUTES=60, ONLY=sim|cluster|production|hostile|spec|distros)
 	@$(PY) -m tools.soak --minutes $(MINUTES) $(if $(ONLY),--only $(ONLY)) $(ARGS)
 
 lint: $(VENV)/.dev ## Check formatting, style, types, imports and the templates
@@ -110,7 +110,7 @@ $(VENV)/.dev: $(REQUIREMENTS)/dev.txt | $(PY)
 	@$(PY) $(PIP_INSTALL) $<
 	@touch $@ $(VENV)/.lab
 
-$(VENV)/.bench $(VENV)/.soak: $(VENV)/.%: $(REQUIREMENTS)/%.txt | $(VENV)/.dev
+$(VENV)/.bench: $(REQUIREMENTS)/bench.txt | $(VENV)/.dev
 	@$(PY) $(PIP_INSTALL) $<
 	@touch $@
 

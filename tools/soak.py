@@ -56,7 +56,6 @@ class Suite:
         program: A program that must be installed and run as root, or "".
         max_batches: The number of batches after which the suite would only repeat itself.
         timeout_seconds: The time after which a batch counts as hanging.
-        shows_output: Whether the output of a successful batch is printed.
         batches: The number of completed batches.
         seconds: The time used so far.
         failures: The command and the relevant output of each failed batch.
@@ -70,7 +69,6 @@ class Suite:
     program: str = ""
     max_batches: float = math.inf
     timeout_seconds: float = BATCH_TIMEOUT_SECONDS
-    shows_output: bool = False
     batches: int = 0
     seconds: float = 0.0
     failures: list[str] = field(default_factory=list)
@@ -178,13 +176,6 @@ def build_suites() -> list[Suite]:
             max_batches=1,
         ),
         Suite(
-            "mutants",
-            "10 mutants of the failover rules",
-            5,
-            lambda seed: f"{run} tools.mutants --count 10 --seed {seed}",
-            shows_output=True,
-        ),
-        Suite(
             "distros",
             "a failover on one Debian release",
             8,
@@ -251,8 +242,6 @@ def run_batch(suite: Suite, first_seed: int, seconds_left: float) -> None:
     if status or problems:
         suite.failures.append("\n    ".join([command, *(problems or lines[-6:])]))
         print(f"  FAILED: {suite.failures[-1]}", flush=True)
-    elif suite.shows_output:
-        print(output, end="", flush=True)
 
 
 def _run_command(command: str, timeout_seconds: float) -> tuple[int | None, str]:
