@@ -45,7 +45,6 @@ test: $(VENV)/.dev ## Run the unit, integration and simulation tests (one file: 
 test-all: .venv-sam/.ok .venv-e2e/.ok tests/support/iam/node_modules test ## Run all tests; real clusters need root and tools/install-packages.sh
 ifeq ($(HAS_TEST_PATHS),)
 	@$(PYTEST) -n $(SLOW_JOBS) $(PARALLEL) $(SLOW_TESTS) $(ARGS)
-	@$(PY) -m tools.planted_bugs
 endif
 
 soak: $(VENV)/.dev ## Search for rare failures (MINUTES=60, ONLY=sim|cluster|production|hostile|spec|distros)

@@ -1,8 +1,7 @@
-"""Temporary copies of the project, for tests and tools that edit source files."""
+"""Temporary copies of the project, for tests that edit source files."""
 
 from __future__ import annotations
 
-import os
 import shutil
 from pathlib import Path
 
@@ -15,12 +14,3 @@ def copy_project(destination: Path) -> Path:
     ignore = shutil.ignore_patterns(".*", *_GENERATED)
     shutil.copytree(ROOT, destination, ignore=ignore, symlinks=True)
     return destination
-
-
-def build_isolated_environment() -> dict[str, str]:
-    """Return an environment in which a process in a copy cannot import from the working tree."""
-    return {
-        name: value
-        for name, value in os.environ.items()
-        if name != "PYTHONPATH" and not name.startswith("PYTEST_")
-    }

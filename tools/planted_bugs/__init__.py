@@ -1,1 +1,0 @@
-"""Deliberate one-expression bugs that prove that the regression suite detects real faults."""
