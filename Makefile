@@ -47,7 +47,7 @@ ifeq ($(HAS_TEST_PATHS),)
 	@$(PYTEST) -n $(SLOW_JOBS) $(PARALLEL) $(SLOW_TESTS) $(ARGS)
 endif
 
-soak: $(VENV)/.dev ## Search for rare failures (MINUTES=60, ONLY=sim|cluster|production|hostile|spec|distros)
+soak: $(VENV)/.dev ## Search for rare failures (MINUTES=60, ONLY=sim|cluster|production|hostile|distros)
 	@$(PY) -m tools.soak --minutes $(MINUTES) $(if $(ONLY),--only $(ONLY)) $(ARGS)
 
 lint: $(VENV)/.dev ## Check formatting, style, types, imports and the templates

@@ -45,7 +45,6 @@ NAVIGATION = {
         "docs/internals/quorum-device-comparison",
         "node_agent/README",
         "tools/README",
-        "tools/spec/README",
     ],
 }
 """The pages in each section of the sidebar. The build fails if a page in docs/ is not listed."""

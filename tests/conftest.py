@@ -25,7 +25,6 @@ CPU_BOUND_FOLDERS = (
     "e2e/packages",
     "e2e/simulation",
     "simulation",
-    "tools/spec",
     "unit",
 )
 """Folders whose tests may run at a lower priority, because no real timeout depends on them."""

@@ -12,8 +12,6 @@ packages="$packages fence-agents nginx postgresql python3-boto3 python3-requests
 packages="$packages apt-utils createrepo-c dnf gnupg lintian man-db python3-apt rpm rpmlint"
 # Metrics, alert rules and dashboards
 packages="$packages chromium chromium-driver prometheus prometheus-node-exporter"
-# The model checker
-packages="$packages gcc libc6-dev spin"
 # The IAM policy evaluator, which works with any installation of Node.js
 command -v npm >/dev/null || packages="$packages npm"
 missing=

@@ -168,14 +168,6 @@ def build_suites() -> list[Suite]:
             ),
         ),
         Suite(
-            "spec",
-            "the model check",
-            2,
-            lambda _: f"{run} tools.spec",
-            program="spin",
-            max_batches=1,
-        ),
-        Suite(
             "distros",
             "a failover on one Debian release",
             8,

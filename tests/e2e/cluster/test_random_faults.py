@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -11,15 +10,11 @@ from pathlib import Path
 import pytest
 
 from tests import ROOT
-from tests.support.prerequisites import require
-from tools.spec.spin import TOOLS
 
 
 @pytest.mark.real_cluster(outside=True)
 @pytest.mark.timeout(900)
 def test_random_faults_violate_no_invariant(tmp_path: Path) -> None:
-    for tool in TOOLS:
-        require(tool, available=shutil.which(tool) is not None)
     report = tmp_path / "report.json"
     # Use one job, because a slow machine cannot run two clusters and their Lambda functions.
     arguments = ["--runs=4", "--seed=1", "--jobs=1", f"--json={report}"]

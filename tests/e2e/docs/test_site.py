@@ -31,7 +31,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 def test_front_page_links_to_every_page(site: Path) -> None:
     front_page = (site / "index.html").read_text()
-    for page in [*DOCS.rglob("*.md"), ROOT / "SECURITY.md", ROOT / "tools/spec/README.md"]:
+    for page in [*DOCS.rglob("*.md"), ROOT / "SECURITY.md"]:
         assert f'href="{page.relative_to(ROOT).with_suffix(".html")}"' in front_page
 
 

@@ -1,6 +1,6 @@
 """A restart of the voter's agent never lets both nodes cast the quorum device's vote.
 
-Each test replays a violation from tools/spec/lease.pml with the real lease and the real decision.
+Each test uses the real lease and the real decision.
 """
 
 from __future__ import annotations

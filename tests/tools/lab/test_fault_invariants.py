@@ -6,7 +6,6 @@ Every example starts at time 0 with the IP on n1 in term 4.
 from __future__ import annotations
 
 import json
-import shutil
 from collections.abc import Sequence
 from dataclasses import asdict, replace
 from math import inf
@@ -14,7 +13,6 @@ from typing import Any
 
 import pytest
 
-from tests.support.prerequisites import require
 from tools.lab.emulator.connectivity import OfflinePeriod
 from tools.lab.limits import AllowanceLedger, Suite
 from tools.lab.random_faults.analysis import RunAnalysis
@@ -32,7 +30,6 @@ from tools.lab.random_faults.record import (
     Span,
 )
 from tools.lab.random_faults.report import build_json_report, format_summary
-from tools.spec.spin import TOOLS
 
 
 def fault(name: str, node: str = "", seconds: float = 8, at: float = 0) -> InjectedFault:
@@ -54,11 +51,6 @@ def move(at: float, source: str = "n1", target: str = "n2", caller: str = "Arbit
 def grant(at: float, term: int, node: str) -> HistoryEntry:
     # The message is misleading on purpose. The checks must use the `node` field.
     return HistoryEntry(at, "grant", term, "R070", "n1 lost the address", node)
-
-
-def export_grant(version: int, term: int, node: str, rule: str) -> dict[str, Any]:
-    entry = {"kind": "grant", "resource": "eip", "term": term, "rule": rule, "message": "example"}
-    return {**entry, "version": version, "at_ms": 1000 * version, "facts": {"node": node}}
 
 
 def end_on(node: str = "n1", term: int = 4, **changes: Any) -> FinalState:
@@ -156,7 +148,6 @@ LONG_POWER_LOSS = fault("power_loss", "n1", 16)
 FREEZE = fault("freeze", "n1")
 PACEMAKER_CRASH = fault("kill_pacemaker", "n1", 2)
 ERROR = "Arbitration: DynamoDB call failed"
-SKIPPED_TERM = json.dumps([export_grant(1, 4, "n1", "R050"), export_grant(2, 6, "n2", "R070")])
 
 CORRECT_RUNS = {
     "failover after a power loss": fail_over(POWER_LOSS),
@@ -346,10 +337,6 @@ FAULTY_RUNS = {
     "agents_keep_running": {
         "agent crashes": build_run_without_move(PARTITION, crashed_agents=("n2",))
     },
-    "history_matches_spec": {
-        "term is skipped": fail_over(POWER_LOSS, history_export=SKIPPED_TERM),
-        "export is malformed": fail_over(POWER_LOSS, history_export="[1]"),
-    },
     "single_database": {
         "in a plain partition": build_overlapping_run(LONG_PARTITION, until=10),
         "until the run ends": build_overlapping_run(fault("partition", "n2", 5), until=inf),
@@ -406,9 +393,6 @@ def test_correct_run_has_no_violations(name: str) -> None:
 )
 def test_faulty_run_violates_its_invariant(invariant: str, name: str) -> None:
     record = FAULTY_RUNS[invariant][name]
-    if record.history_export:
-        for tool in TOOLS:
-            require(tool, available=shutil.which(tool) is not None)
     assert invariant in {violation.partition(":")[0] for violation in find_violations(record)}
 
 

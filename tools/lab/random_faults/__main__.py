@@ -29,7 +29,6 @@ from tools.lab.random_faults.plan import KINDS, draw_plan, get_cluster_size
 from tools.lab.random_faults.predictions.plan import get_cluster_index
 from tools.lab.random_faults.production_plan import draw_production_plan, is_supported
 from tools.lab.random_faults.worker import Options
-from tools.spec.spin import find_missing_tools
 
 _COMMAND = "python -m tools.lab.random_faults"
 
@@ -49,7 +48,7 @@ def parse_arguments(argv: Sequence[str] | None = None) -> argparse.Namespace:
     add("--jobs", type=int, default=2, help="maximum number of clusters at a time")
     add("--timeline", action="store_true", help="also print the details of runs that pass")
     add("--json", type=Path, metavar="FILE", help="write the report to this file")
-    add("--logs", metavar="DIR", help="save arbiter histories, and the node logs of failed runs")
+    add("--logs", metavar="DIR", help="save the node logs of failed runs")
     add = parser.add_argument_group("options that do not apply to --predictions").add_argument
     add("--kind", choices=KINDS, help="select only runs with this kind of fault")
     add("--layout", choices=LAYOUTS, help="how the nodes reach AWS")
@@ -158,8 +157,6 @@ def main() -> int:
     if missing := sandbox.find_missing_requirements():
         print(*(f"Missing requirement: {name}" for name in missing), sep="\n", file=sys.stderr)
         return 2
-    for tool in () if args.predictions or args.production else find_missing_tools():
-        print(f"{tool} is not installed, so histories are not checked against the specification")
     # Clean up on SIGTERM, and also on SIGINT in a background job, where the shell disables it.
     for signal_number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(signal_number, lambda number, _frame: sys.exit(128 + number))

@@ -15,9 +15,6 @@ from tools.lab.limits import ROUNDING_SECONDS, Allowance, AllowanceLedger, Limit
 from tools.lab.random_faults import quorum_invariants
 from tools.lab.random_faults.analysis import API_FAULTS, RunAnalysis
 from tools.lab.random_faults.record import OCF_SUCCESS, Move, RunRecord
-from tools.spec.history import HistoryFormatError, parse_history
-from tools.spec.spin import ModelError, find_missing_tools
-from tools.spec.validation import validate
 
 _FUNCTIONS_THAT_MOVE_IPS = ("Arbitration", "ArbitrationUrgent", "Reconciler")
 _ALLOWED_NODE_CALLS = ("events:PutEvents", "dynamodb:GetItem", "lambda:InvokeFunctionUrl")
@@ -219,19 +216,6 @@ def check_agents_keep_running(run: RunAnalysis) -> Iterator[str]:
         yield f"the agent on {node} exited unexpectedly"
 
 
-def check_history_matches_spec(run: RunAnalysis) -> Iterator[str]:
-    """Check that the formal specification allows the arbiter's history, if Spin is installed."""
-    if not run.record.history_export or find_missing_tools():
-        return
-    try:
-        result = validate(parse_history(run.record.history_export))
-    except (ModelError, HistoryFormatError) as error:
-        yield f"cannot validate the history: {error}"
-        return
-    if not result.allowed:
-        yield result.message
-
-
 INVARIANTS: Mapping[str, Check] = {
     check.__name__.removeprefix("check_"): check
     for check in (
@@ -250,7 +234,6 @@ INVARIANTS: Mapping[str, Check] = {
         check_cluster_recovers,
         check_functions_succeed,
         check_agents_keep_running,
-        check_history_matches_spec,
         quorum_invariants.check_single_database,
         quorum_invariants.check_single_voter,
         quorum_invariants.check_single_quorate_partition,

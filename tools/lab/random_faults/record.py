@@ -176,7 +176,6 @@ class RunRecord:
         calls: The AWS calls, as pairs of principal and "service:Operation".
         service_start_before: When the service on `holder` was last started, read before the run.
         service_start_after: The same time, read after the run. None if the service is stopped.
-        history_export: The cluster's complete history, as the JSON result of a DynamoDB query.
         quorum: The quorum observations, if the cluster uses the quorum device.
     """
 
@@ -202,7 +201,6 @@ class RunRecord:
     calls: frozenset[tuple[str, str]] = frozenset()
     service_start_before: float | None = None
     service_start_after: float | None = None
-    history_export: str = ""
     quorum: QuorumRecord | None = None
 
     @property

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import dataclasses
-import json
 import threading
 import time
 from collections.abc import Iterable
@@ -78,7 +77,6 @@ class Recorder:
             function_errors=errors,
             calls=frozenset((call.principal, f"{call.service}:{call.operation}") for call in calls),
             final=dataclasses.replace(record.final, dead_letters=dead_letters),
-            history_export=self._export_history(),
         )
 
     def _read_history(self, resource: str) -> list[HistoryEntry]:
@@ -86,18 +84,6 @@ class Recorder:
         request = {"action": "history", "cluster": CLUSTER_ID, "limit": _MAX_HISTORY_ENTRIES}
         entries = reversed(self._lab.aws.invoke("Api", request).result["entries"])
         return [_parse_entry(entry) for entry in entries if entry["resource"] in (resource, "*")]
-
-    def _export_history(self) -> str:
-        paginator = self._lab.aws.client("dynamodb", "lab").get_paginator("query")
-        pages = paginator.paginate(
-            TableName=self._lab.aws.stack.resources["Table"].ref,
-            KeyConditionExpression="pk = :pk AND begins_with(sk, :history)",
-            ExpressionAttributeValues={
-                ":pk": {"S": f"cluster#{CLUSTER_ID}"},
-                ":history": {"S": "history#"},
-            },
-        )
-        return json.dumps({"Items": [item for page in pages for item in page["Items"]]})
 
     def _count_dead_letters(self) -> int:
         response = self._lab.aws.client("sqs", "lab").get_queue_attributes(

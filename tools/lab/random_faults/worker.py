@@ -130,12 +130,8 @@ def _run_faults(options: Options, numbers: Sequence[int]) -> Iterator[Outcome]:
         for number in numbers:
             record = execute_plan(lab, recorder, draw_plan(options.seed, number, overlay=overlay))
             outcome = evaluate_record(record)
-            if options.logs:
-                folder = Path(options.logs, f"run-{number}")
-                folder.mkdir(parents=True, exist_ok=True)
-                (folder / "history.json").write_text(record.history_export)
-                if outcome.violations:
-                    lab.cluster.save_logs(folder)
+            if options.logs and outcome.violations:
+                lab.cluster.save_logs(Path(options.logs, f"run-{number}"))
             yield outcome
             if record.final.problem:
                 return

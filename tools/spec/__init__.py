@@ -1,1 +1,0 @@
-"""The Promela specification of the protocol, and the tools that check it with Spin."""
