@@ -6,8 +6,7 @@ import collections
 from dataclasses import replace
 from typing import Any
 
-from eip_arbiter.decision.liveness import SHORT_ID
-from eip_arbiter.decision.models import FailoverRequest, Takeover
+from eip_arbiter.decision.models import FailoverRequest
 from eip_arbiter.decision.transition import MAX_ENDED_REQUESTS
 from eip_contract.report import RequestProgress
 from eip_contract.service import ServiceInstance, ServiceStatus
@@ -159,17 +158,12 @@ def test_two_node_item_fits_one_write_unit_in_split_brain_and_barely_exceeds_it_
         issued_at_ms=local.now_ms,
         until_ms=until_ms,
     )
-    takeovers = {cluster.instance("n2")[SHORT_ID]: Takeover(local.now_ms // 1000, local.now_ms, 1)}
     largest_address = replace(
-        state.addresses["eip"],
-        request=pending_request,
-        takeovers=takeovers,
-        consecutive_failovers=100,
+        state.addresses["eip"], request=pending_request, consecutive_failovers=100
     )
     write_address(local.arbiter.store, state, largest_address)
     write_pause(local.arbiter.store, cluster.snapshot, until_ms)
     item = cluster.item()
     address = cluster.address
     assert None not in (address.request, address.split_brain_claimant)
-    assert address.takeovers == takeovers
     assert item_bytes(item) < WRITE_UNIT_BYTES + 64

@@ -81,7 +81,6 @@ from eip_arbiter.decision.models import (
     Phase,
     Policy,
     ReportVersion,
-    Takeover,
     Tombstone,
     list_superseded_states,
 )

@@ -25,7 +25,15 @@ def ctx() -> Iterator[FailoverContext]:
         yield context
 
 
-# test_repeated_power_loss.py runs the remaining scenario, `power-loss`.
+def test_power_loss_moves_the_ip_once_after_the_claim(ctx: FailoverContext) -> None:
+    result = SUITE.run_scenario(ctx, "power-loss")
+    assert result.ok, "\n".join(result.failures)
+    assert (result.values["moves"], result.values["rule"]) == (1, "R070")
+    stages = ("suspicion_seconds", "claim_seconds", "address_seconds")
+    times = [result.values[stage] for stage in stages]
+    assert times == sorted(times)
+
+
 @pytest.mark.parametrize(
     ("scenario", "moves"),
     [

@@ -28,7 +28,6 @@ from tests.simulation.product import (
     HistoryEntry,
     Phase,
     Store,
-    Takeover,
 )
 from tests.support import builders
 from tests.support.builders import build_refusal
@@ -163,7 +162,6 @@ class StorePair:
             changed_at_ms=self.at_ms,
             deadline_ms=self.at_ms + 9,
             rule=rng.choice(("R050", "R070")),
-            takeovers=rng.choice(({}, {"i-1": Takeover(1, self.at_ms, 0)})),
             replies=rng.choice(({}, build_refusal(self._instance(1), self.at_ms))),
             request=rng.choice(
                 (None, FailoverRequest("o", self._instance(2), True, self.at_ms, NOW))

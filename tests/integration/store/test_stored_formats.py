@@ -80,7 +80,6 @@ def test_state_item_is_read_when_a_newer_version_appended_values_to_its_lists() 
         (report["k"], resource, ["started", 5]),
         (report.setdefault("c", {}), resource, [True, "n1", "", 3, "group"]),
         (address.setdefault("an", {}), "i-1", ["split", 1, 2, 3]),
-        (address.setdefault("tk", {}), "i-1", [1, 2, 0]),
         (item.setdefault(keys.VOTES, {}), "i-1", ["lent", 1, 0, 5, 0]),
     ]
     for parent, key, values in records:

@@ -52,7 +52,6 @@ from eip_arbiter.decision.models import (
     Membership,
     Node,
     Phase,
-    Takeover,
     Tombstone,
 )
 
@@ -176,7 +175,7 @@ def _encode_progress(progress: RequestProgress) -> list[str]:
     return [*values, progress.detail] if progress.state == "failed" else values
 
 
-def _build_instance_map_key(name: str, record_type: type[Reply | Takeover | Vote]) -> Key:
+def _build_instance_map_key(name: str, record_type: type[Reply | Vote]) -> Key:
     """Return the `Key` for a map from instance IDs to named tuples. Each tuple becomes a list."""
     return Key(
         name,
@@ -277,7 +276,6 @@ _ADDRESS = Codec(
     request=Key(key.REQUEST, _FAILOVER_REQUEST.decode, _FAILOVER_REQUEST.encode),
     ended_requests="eo",
     replies=_build_instance_map_key(key.REPLIES, Reply),
-    takeovers=_build_instance_map_key("tk", Takeover),
     granted_at_ms="g",
     consecutive_failovers="n",
     false_drift_count="dn",

@@ -402,16 +402,12 @@ class RuleContext:
           has at least until its next report is due, plus some slack. This applies if the claimant
           still sees the holder, if the holder never saw the claimant, or if no challenge is open
           yet.
-
-        Either limit can be longer after a recent false positive, which is a failover from a holder
-        that turned out to be alive.
         """
         timeout_ms = self.policy.challenge_timeout_ms
-        interval_ms = self._holder_report.next_report_within_ms if self._holder_report else 0
-        grace_ms = liveness.false_positive_grace_ms(self.state, interval_ms, self.now_ms)
         if self._is_partition_visible_to_both(claimant) and self.challenge_opened_at_ms is not None:
-            return max(grace_ms, timeout_ms * (2 if self.is_in_minority(claimant) else 1))
-        return max(grace_ms, timeout_ms, interval_ms + REPORT_SLACK_MS)
+            return timeout_ms * (2 if self.is_in_minority(claimant) else 1)
+        interval_ms = self._holder_report.next_report_within_ms if self._holder_report else 0
+        return max(timeout_ms, interval_ms + REPORT_SLACK_MS)
 
     @staticmethod
     def is_in_minority(node: Node) -> bool:

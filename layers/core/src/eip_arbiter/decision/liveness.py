@@ -14,8 +14,6 @@ Terms:
 - A *start* is Pacemaker's start operation for the IP's resource. It waits for the IP, and it fails
   if it times out.
 - An *incarnation* identifies one run of a node's agent. It is the agent's start time in seconds.
-- A *takeover* is a failover from a silent holder. It was a *false positive* if the old holder keeps
-  reporting without a restart.
 
 Functions whose names end in `_reason` return a phrase that follows a node's name in a message.
 """
@@ -25,18 +23,14 @@ from __future__ import annotations
 from eip_contract.report import ReasonCode
 
 from eip_arbiter.decision.models import (
-    DAY_MS,
     FRESH_FACTOR,
     FRESH_SLACK_MS,
-    HOUR_MS,
     MAX_REPORT_DELAY_MS,
-    REPORT_SLACK_MS,
     SHUTDOWN_STATES,
     Address,
     ClusterState,
     Node,
     Phase,
-    Takeover,
     describe_location,
 )
 from eip_arbiter.text import quote_untrusted
@@ -80,11 +74,6 @@ FIRST_REPORT_WAIT_MS = 12_000
 """How long to wait for a node's first report. Nodes report every 10 s in the steady state."""
 UNCONFIRMED_START_MS = 5_000
 """How long a start counts as a claim while the agent cannot read Pacemaker's state."""
-MAX_FALSE_POSITIVE_SLACK_MS = 3_000
-"""The most time that false positives can add to a holder's report interval."""
-SHORT_ID = slice(-8, None)
-"""The part of an instance ID that is the key of a takeover. It is enough to distinguish the nodes
-of a cluster, and it keeps the DynamoDB item small."""
 
 
 def get_resource_state(node: Node, resource: str) -> str:
@@ -352,78 +341,3 @@ def is_certainly_off(node: Node, now_ms: int) -> bool:
     state, event = shutdown_state(node), node.ec2_event
     is_recent = event is not None and now_ms - event.at_ms < MIN_RESTART_MS
     return state == "terminated" or (state == "stopped" and is_recent)
-
-
-# False positives.
-
-
-def false_positive_grace_ms(state: ClusterState, report_interval_ms: int, now_ms: int) -> int:
-    """Return the minimum time that a holder is allowed to be silent after a false positive.
-
-    A holder normally reports every 10 s. When a claimant reports a partition, the arbiter assumes
-    that the holder has noticed the partition too and now reports every second. The arbiter then
-    fails over after only 3 s of silence. So a claimant that invents a partition can take the IP
-    from a healthy holder, which is a false positive.
-
-    To keep that from repeating, every holder in the cluster gets extra protection for an hour after
-    a false positive. The holder is then allowed to be silent for `report_interval_ms`, the time
-    between its reports, plus some slack. Each further false positive doubles the length of the
-    protection. Each also adds slack, up to a limit, in case the real cause is that the holder's
-    reports arrive late.
-
-    Return 0 if there was no false positive or if the protection has ended.
-    """
-    count, latest_at_ms = _latest_false_positive(state, now_ms)
-    # The protection lasts 1 hour after the first false positive, then 2 hours, 4 hours, and so on.
-    is_protected = count and (now_ms - latest_at_ms) < HOUR_MS * (2 ** (count - 1))
-    slack_ms = min(count * REPORT_SLACK_MS, MAX_FALSE_POSITIVE_SLACK_MS)
-    return (report_interval_ms + slack_ms) if is_protected else 0
-
-
-def record_takeover(state: ClusterState, address: Address, now_ms: int) -> dict[str, Takeover]:
-    """Return the new value of `address.takeovers` for a failover from a silent holder.
-
-    Earlier takeovers are kept only if they were false positives. The new takeover is added only if
-    the holder's last report was a claim. A holder that was not claiming the IP loses nothing by the
-    failover, so that failover cannot be a false positive.
-    """
-    holder = state.nodes.get(address.holder or "")
-    takeovers = _find_false_positives(state, address, now_ms)
-    if holder and holder.report and has_claimed(holder, address.resource):
-        count, _ = _latest_false_positive(state, now_ms)
-        takeovers[holder.instance_id[SHORT_ID]] = Takeover(holder.report.incarnation, now_ms, count)
-    return takeovers
-
-
-def _latest_false_positive(state: ClusterState, now_ms: int) -> tuple[int, int]:
-    """Return the cluster's number of false positives and the time of the latest one.
-
-    Both values are 0 if there was no false positive in the last day.
-
-    All nodes and IPs share one count. With separate counts, a claimant that causes false positives
-    on purpose could keep each count low by targeting a different holder each time. That would
-    defeat the growing protection in `false_positive_grace_ms`.
-    """
-    # Each takeover stores how many false positives preceded it, so the highest count is the total.
-    counts_and_times = (
-        (takeover.earlier_false_positives + 1, takeover.at_ms)
-        for address in state.addresses.values()
-        for takeover in _find_false_positives(state, address, now_ms).values()
-    )
-    return max(counts_and_times, default=(0, 0))
-
-
-def _find_false_positives(
-    state: ClusterState, address: Address, now_ms: int
-) -> dict[str, Takeover]:
-    """Return the IP's takeovers of the last day that were false positives, by short instance ID.
-
-    A takeover was a false positive if the old holder has reported since then without a restart.
-    """
-    return {
-        instance_id[SHORT_ID]: takeover
-        for instance_id, node in state.nodes.items()
-        if (takeover := address.takeovers.get(instance_id[SHORT_ID])) and node.report
-        if node.report.incarnation == takeover.incarnation
-        and now_ms - DAY_MS < takeover.at_ms < node.report.sent_at_ms
-    }

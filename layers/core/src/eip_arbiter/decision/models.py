@@ -26,7 +26,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from hashlib import sha256
 from itertools import takewhile
-from typing import Any, NamedTuple
+from typing import Any
 
 from eip_contract.reply import Reply
 from eip_contract.report import NodeReport, RequestProgress, ResourceState
@@ -509,22 +509,6 @@ def _sha256_hex(text: str) -> str:
     return sha256(text.encode()).hexdigest()
 
 
-class Takeover(NamedTuple):
-    """A failover from a silent holder, recorded in order to detect a false positive.
-
-    The failover was a false positive if the old holder keeps reporting without a restart.
-
-    Attributes:
-        incarnation: The incarnation of the old holder's agent.
-        at_ms: When the failover was granted.
-        earlier_false_positives: The cluster's count of false positives before this failover.
-    """
-
-    incarnation: int
-    at_ms: int
-    earlier_false_positives: int
-
-
 @dataclass(frozen=True, slots=True)
 class Address:
     """A floating IP and its current grant.
@@ -547,7 +531,6 @@ class Address:
         ended_requests: The fingerprints of recently ended requests, oldest first. They ensure that
             a retried request has no effect.
         replies: The replies to the nodes that are asking for the IP, by instance ID.
-        takeovers: Recent failovers from silent holders, by the end of the old holder's instance ID.
         granted_at_ms: The time of the last grant that was not a drift repair.
         consecutive_failovers: The number of consecutive automatic failovers, each within an hour of
             the previous grant.
@@ -583,7 +566,6 @@ class Address:
     request: FailoverRequest | None = None
     ended_requests: tuple[str, ...] = ()
     replies: Mapping[str, Reply] = field(default_factory=dict)
-    takeovers: Mapping[str, Takeover] = field(default_factory=dict)
     granted_at_ms: int = 0
     consecutive_failovers: int = 0
     false_drift_count: int = 0
@@ -897,7 +879,6 @@ class Grant:
         message: The explanation for operators.
         read_set: The reports that must still be the newest when the decision is committed.
         holder: The instance that gets the IP. In a drift repair, it is the current holder.
-        takeovers: The new value of `Address.takeovers`. If None or empty, the old value is kept.
         facts: The structured fields of the history entry.
         assumed_interface_id: The holder's network interface if the move is left to another resource
             agent, or "" if the arbiter calls EC2.
@@ -907,7 +888,6 @@ class Grant:
     message: str
     read_set: tuple[ReportVersion, ...]
     holder: str
-    takeovers: Mapping[str, Takeover] | None = None
     facts: HistoryFacts = NO_FACTS
     assumed_interface_id: str = ""
 

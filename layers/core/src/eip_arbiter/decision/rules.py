@@ -29,9 +29,7 @@ A challenge has one of three results:
   node alone has quorum (R071), has the rest of the resource group (R073), or is the target of a
   failover request (R020).
 - The holder is silent for 3 s. The claim wins (R070). A holder that cannot read its Pacemaker state
-  counts as silent and has not released the IP. If a silent holder turns out to have been alive,
-  the failover was a *false positive*, and holders get more time for a while; see
-  `liveness.false_positive_grace_ms`.
+  counts as silent and has not released the IP.
 
 Nodes report at three rates, because reports are the main cost. Without a challenge, silence has no
 effect, so one report every 10 s is enough. Both sides notice a partition, so a node that loses a
@@ -227,11 +225,7 @@ def r061_holder_released(context: RuleContext) -> Decision | None:
 
 
 def r070_silent(context: RuleContext) -> Decision | None:
-    """Fail over to a claiming node if the active node did not report in time.
-
-    The grant also records which node lost the IP. If that node keeps reporting without a restart,
-    the arbiter can then tell that the failover was a false positive.
-    """
+    """Fail over to a claiming node if the active node did not report in time."""
     if context.address.holder is None or context.best_claimant is None:
         return None
     if not context.is_holder_silent(context.best_claimant):
@@ -241,9 +235,7 @@ def r070_silent(context: RuleContext) -> Decision | None:
     report = context.holder.report if context.holder else None
     if report and report.pacemaker_state == "unknown":  # For example, Corosync has crashed.
         reason = f"Corosync or Pacemaker stopped responding on {report.node_name}"
-    takeovers = liveness.record_takeover(context.state, context.address, context.now_ms)
-    grant = _build_grant(context, "R070", context.best_claimant, reason)
-    return replace(grant, takeovers=takeovers)
+    return _build_grant(context, "R070", context.best_claimant, reason)
 
 
 def r071_quorate_side(context: RuleContext) -> Decision | None:

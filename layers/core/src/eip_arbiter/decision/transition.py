@@ -107,7 +107,6 @@ def _build_next_address(address: Address, change: Change, policy: Policy, now_ms
         discovered_at_ms=0,
         is_foreign=False,
         consecutive_failovers=(recent_failovers + 1) if is_failover else 0,
-        takeovers=change.takeovers or address.takeovers,
         # The stored replies to nodes concern the old grant and are dropped. Two kinds of refusal do
         # not depend on the grant and are kept: EC2 denied a move to the node, or the node's network
         # interface cannot take the IP.
