@@ -3,6 +3,8 @@
 set -eu
 # The Makefile, and the tests that clone the checkout
 packages="git make python3-venv"
+# The commands in the documentation
+packages="$packages jq"
 # Real clusters
 packages="$packages awscli ca-certificates corosync crmsh curl iproute2 iptables libxml2-utils nftables procps"
 packages="$packages pacemaker pacemaker-cli-utils pcs resource-agents systemd util-linux"

@@ -109,10 +109,6 @@ class ForceRequiredError(CommandError):
         self.reason = reason
 
 
-class InconclusiveDryRunError(ForceRequiredError):
-    """EC2 throttled the dry run of a move or did not respond, so a later attempt might succeed."""
-
-
 class AwsFailureError(CommandError):
     """A call failed for a reason other than the user's settings, credentials or permissions."""
 
@@ -204,7 +200,7 @@ class ControlPlane:
 
     @cached_property
     def _lambda_client(self) -> Any:
-        """Return the Lambda client. Threads can share a client, but cannot safely create one."""
+        """Return the Lambda client, which all requests share."""
         return self.create_client("lambda")
 
     @cached_property
@@ -290,7 +286,7 @@ class ControlPlane:
                 raise ForceRequiredError(response["reason"], f"Use --force to {effect}.")
             if code == "dry_run_inconclusive":
                 hint = "Nothing was changed. Try again, or use --force."
-                raise InconclusiveDryRunError(response["reason"], hint)
+                raise ForceRequiredError(response["reason"], hint)
             if code == "active_node_unhealthy":
                 message = f"{response['reason']}. Run the same command with `failover` instead."
                 raise CommandError(message, ExitCode.REFUSED)

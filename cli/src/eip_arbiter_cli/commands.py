@@ -2,7 +2,7 @@
 
 Each command sends requests to the arbiter (the control plane's API function) and prints the
 response. Click shows the docstring of each command as its help text. The commands that need many
-requests are implemented in `moves` and `evacuation`.
+requests are implemented in `moves`.
 
 An address is a floating IP, and its active node is the node that currently has the address. A
 failover request asks Pacemaker to move a service and its address to a target node. The request
@@ -25,11 +25,10 @@ from rich.live import Live
 
 from eip_arbiter_cli import __version__, client, onboarding, options, output
 from eip_arbiter_cli.client import CommandError, ExitCode, get_operator_name
-from eip_arbiter_cli.evacuation import Evacuation
 from eip_arbiter_cli.moves import EXIT_CODES, confirm_move, run_failover, select_address
 from eip_arbiter_cli.network import add_client_path
 from eip_arbiter_cli.options import Context, global_options_and_context
-from eip_arbiter_cli.output import Json, print_notice
+from eip_arbiter_cli.output import Json
 
 _DEFAULT_TIMEOUT_SECONDS = 620
 """Slightly longer than a failover request can stay pending, so that the CLI sees its outcome."""
@@ -57,23 +56,22 @@ _watch_option = click.option("--watch", is_flag=True, help="Refresh every two se
 _until_option = click.option(
     "--until", help="End time, such as 2026-11-22T23:00:00Z. Use instead of a duration."
 )
-_confirmation_options = options.combine(
+_move_options = options.combine(
+    options.cluster_argument,
+    click.option("--to", "target", help="Target node. Optional in a two-node cluster."),
+    options.resource_option,
     click.option("--dry-run", is_flag=True, help="Show what would happen, and change nothing."),
     options.yes_option,
     options.reason_option,
     global_options_and_context,
 )
-_move_options = options.combine(
-    options.cluster_argument,
-    click.option("--to", "target", help="Target node. Optional in a two-node cluster."),
-    options.resource_option,
-    _confirmation_options,
-)
-_timeout_option = click.option(
-    "--timeout", type=click.IntRange(1), default=_DEFAULT_TIMEOUT_SECONDS, help="Seconds to wait."
-)
 _failover_options = options.combine(
-    _timeout_option,
+    click.option(
+        "--timeout",
+        type=click.IntRange(1),
+        default=_DEFAULT_TIMEOUT_SECONDS,
+        help="Seconds to wait.",
+    ),
     click.option("--wait/--no-wait", default=True, help="Show progress until the request ends."),
     click.option(
         "--force", is_flag=True, help="Clear the target's failures, manual bans and standby mode."
@@ -320,43 +318,6 @@ def cancel(context: Context, /, cluster: str | None, yes: bool, **fields: Any) -
     # prompt showed (unless the user passed --request), so that the newer request is not canceled.
     fields |= {"resource": address["resource"], "request": fields["request"] or pending["id"]}
     _send_change(context, "cancel", cluster, **fields)
-
-
-@cli.command()
-@click.option("--zone", required=True, help="Zone to leave, such as eu-central-1a or euc1-az2.")
-@_timeout_option
-@_confirmation_options
-def evacuate(context: Context, /, zone: str, timeout: int, **arguments: Any) -> ExitCode:
-    """Move all services out of an Availability Zone.
-
-    Each service moves to a healthy node in another zone: by switchover, or by failover if its
-    active node is unhealthy. Paused clusters move too. You can interrupt the command and run it
-    again.
-
-    \b
-    Examples:
-      eip-arbiter evacuate --zone eu-central-1a --dry-run
-      eip-arbiter evacuate --zone eu-central-1a --yes -m "zone outage"
-    """
-    zone = context.control_plane.resolve_zone(zone)
-    evacuation = Evacuation(context.control_plane, zone, arguments["reason"] or f"evacuate {zone}")
-    evacuation.plan()
-    try:
-        if evacuation.find_moves("planned", "pending") and not arguments["dry_run"]:
-            print_notice(output.render_evacuation(evacuation.summarize()))
-            print_notice("Open TCP connections to these addresses will break.")
-            question = f"Evacuate {zone} (stack {context.control_plane.description})?"
-            context.confirm(question, yes=arguments["yes"])
-            evacuation.run(timeout)
-        is_unfinished = evacuation.find_moves("planned", "pending") and not arguments["dry_run"]
-        exit_code = ExitCode.TIMEOUT if is_unfinished else ExitCode.OK
-        exit_code = ExitCode.PROBLEMS if evacuation.find_moves("failed", "down") else exit_code
-    except KeyboardInterrupt:
-        print_notice("Interrupted. Submitted requests continue. Run the command again to finish.")
-        exit_code = ExitCode.INTERRUPTED
-    result = {"outcome": exit_code.name.lower(), **evacuation.summarize()}
-    context.print_result(result, output.render_evacuation(result))
-    return exit_code
 
 
 # Maintenance and setup commands

@@ -157,24 +157,12 @@ def render_doctor(response: Json) -> RenderableType:
     return Group(*summary, table, *render_warnings(response))
 
 
-def render_warnings(response: Json, label: str = "Warning") -> list[Text]:
+def render_warnings(response: Json) -> list[Text]:
     """Render one line for each item of `warnings`. A 0.3.0 stack does not send that field."""
     return [
-        Text(f"{label}: {warning['message']}", SEVERITY_STYLES["warning"])
+        Text(f"Warning: {warning['message']}", SEVERITY_STYLES["warning"])
         for warning in response.get("warnings", ())
     ]
-
-
-def render_evacuation(result: Json) -> RenderableType:
-    """Render the plan or the result of `evacuate`: one row for each service, then the totals."""
-    table = _create_table("STATE", "CLUSTER", "RESOURCES", "FROM", "TO", "ACTION", "DETAILS")
-    warnings = []
-    for move in result["moves"]:
-        cells = (move.get(name) or "-" for name in ("from", "to", "action", "message"))
-        table.add_row(move["state"], move["cluster"], ", ".join(move["resources"]), *cells)
-        warnings += render_warnings(move, f"Warning for {move['cluster']}")
-    totals = Text(result["message"])
-    return Group(table, *warnings, totals) if result["moves"] else totals
 
 
 def _render_problems(problems: Sequence[Json], current_action: str = "") -> list[RenderableType]:

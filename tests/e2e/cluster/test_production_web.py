@@ -27,8 +27,8 @@ def run_scenarios(variant: str, names: list[str], log_dir: Path) -> list[Result]
     return results
 
 
-def test_client_follows_an_evacuation_after_one_gap(tmp_path: Path) -> None:
-    (move,) = run_scenarios("web", ["evacuate"], tmp_path)
+def test_client_follows_a_switchover_after_one_gap(tmp_path: Path) -> None:
+    (move,) = run_scenarios("web", ["switchover"], tmp_path)
     assert move.values["downtime_seconds"] == move.values["longest_gap_seconds"] > 0
 
 

@@ -174,7 +174,6 @@ def test_cli_shows_clusters_and_denies_changes(
     aws: AwsEmulator, cluster: Cluster, run: Run
 ) -> None:
     before = take_snapshot(aws)
-    zone = run("status", cluster.id, "--json").response["nodes"][0]["zone"]
     for command in (
         "list",
         f"status {cluster.id}",
@@ -197,7 +196,6 @@ def test_cli_shows_clusters_and_denies_changes(
         ),
         f"silence {cluster.id}",
         f"remove-node {cluster.id} n2 --state-only --yes",
-        f"evacuate --zone {zone} --yes --timeout 1",
     ):
         result = run(*command.split())
         assert result.status == client.ExitCode.UNREACHABLE, (command, result)

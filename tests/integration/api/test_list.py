@@ -162,8 +162,8 @@ def test_pending_request_and_pause_are_listed_as_in_status(healthy_cluster: Clus
     with fleet(healthy_cluster, [healthy_cluster.id]):
         (summary,) = list_clusters(healthy_cluster)["clusters"]
     status = healthy_cluster.call_api("status")
-    assert summary["request"] == status["addresses"][0]["request"]
-    assert summary["request"]["id"] == "ops-1"
+    assert summary["addresses"][0]["request"] == status["addresses"][0]["request"]
+    assert summary["addresses"][0]["request"]["id"] == "ops-1"
     assert (summary["paused_until"], summary["paused_until_ms"]) == (
         status["paused_until"],
         status["paused_until_ms"],

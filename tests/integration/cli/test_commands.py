@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 from eip_arbiter_cli import output
+from eip_arbiter_cli.client import CommandError, ExitCode
 from eip_arbiter_cli.options import Context
 from eip_contract.report import ReasonCode, ResourceState
 from eip_contract.service import ServiceInstance, ServiceStatus
@@ -214,6 +215,21 @@ class TestActions:
         assert result.status == 7
         assert run("status", web.id, "--json").response["addresses"][0]["request"] is None
 
+    @pytest.mark.parametrize("confirmation", ["", "--yes"])
+    @pytest.mark.parametrize("command", ["switchover", "failover"])
+    def test_missing_promotion_order_is_shown_before_the_confirmation(
+        self, run: Run, web: Cluster, shell: pytest.MonkeyPatch, command: str, confirmation: str
+    ) -> None:
+        def decline(*_arguments: object, **_options: object) -> None:
+            raise CommandError("Declined", ExitCode.DECLINED)
+
+        unordered = ResourceState("stopped", 0, could_run=True, starts_before_promotion=True)
+        web.send(web.stands_by("n2", resources={"eip": unordered}, next_report_within_ms=60_000))
+        shell.setattr(Context, "confirm", decline)
+        result = run(command, web.id, "--to", "n2", *confirmation.split())
+        assert result.status == ExitCode.DECLINED
+        assert "sudo eip-agent setup" in result.err
+
     def test_repeated_failover_command_does_not_move_the_address_back(
         self, run: Run, web: Cluster
     ) -> None:
@@ -329,9 +345,7 @@ class TestActions:
         zones = web.aws.client("ec2", "lab").describe_availability_zones()["AvailabilityZones"]
         (zone_id,) = (zone["ZoneId"] for zone in zones if zone["ZoneName"] == name)
         assert web.id in run("list", "--zone", zone_id).out
-        (move,) = run("evacuate", "--zone", zone_id, "--dry-run", "--json").response["moves"]
-        assert (move["from"], move["to"]) == ("n1", "n2")
-        assert run("evacuate", "--zone", "use1-az9", "--yes").status == 2
+        assert run("list", "--zone", "use1-az9").status == 2
 
     def test_pause_until_replaces_only_the_default_duration(self, run: Run, web: Cluster) -> None:
         until = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 600))

@@ -99,16 +99,6 @@ def _force_failover(ctx: ProductionContext) -> None:
     _expect_successful_request(ctx, _request_move(ctx, "failover", "--force"))
 
 
-def _run_reconciler(ctx: ProductionContext) -> None:
-    """Make a new cluster known to `evacuate`, which reads the reconciler's results."""
-    ctx.wait(lambda: not ctx.aws.invoke("Reconciler", {}).error, "the reconciler has run")
-
-
-def _evacuate(ctx: ProductionContext) -> None:
-    zone = ctx.world.nodes[ctx.active].availability_zone
-    _expect_successful_request(ctx, ctx.run_cli("evacuate", "--zone", zone, "--yes"))
-
-
 # Planned moves to a stalled replica
 
 
@@ -309,13 +299,6 @@ _SCENARIOS: list[Scenario[ProductionContext]] = [
         "Forced failover to a banned node",
         _force_failover,
         variants=VARIANTS_WITH_ARBITER,
-    ),
-    Scenario(
-        "evacuate",
-        "Evacuation of a zone",
-        _evacuate,
-        variants=VARIANTS_WITH_ARBITER,
-        prepare=_run_reconciler,
     ),
     Scenario(
         "stalled-switchover",

@@ -265,8 +265,7 @@ def format_summary(cluster: ClusterHealth) -> dict[str, Any]:
 
     `severity` is the severity of the worst problem, or None if there are no problems. The two
     `paused_until` fields are None unless the cluster is paused. `instances` lists all
-    registered instances, including unverified ones, with the highest priority first. `evacuate`
-    tries its targets in that order. An instance's `zone` is None if unknown.
+    registered instances, including unverified ones. An instance's `zone` is None if unknown.
     """
     contexts = (health.context for health in cluster.addresses)
     pause_ends = (context.state.paused_until_ms for context in contexts if context.is_paused)
@@ -283,17 +282,16 @@ def format_summary(cluster: ClusterHealth) -> dict[str, Any]:
         "paused_until_ms": until_ms,
         "instances": [
             {"node": node.name, "instance": node.instance_id, "zone": node.zone or None}
-            for node in sorted(nodes, key=lambda node: -node.priority)
+            for node in nodes
         ],
         "addresses": [_format_address(cluster, health) for health in cluster.addresses],
     }
 
 
 def _format_list_entry(cluster: ClusterHealth) -> dict[str, Any]:
-    """Return a cluster's summary, its node count and its first pending failover request, if any."""
+    """Return a cluster's summary and its node count."""
     node_count = len(cluster.state.verified_nodes) if cluster.state else 0
-    requests = filter(None, (_format_request(health.context) for health in cluster.addresses))
-    return {**format_summary(cluster), "nodes": node_count, "request": next(requests, None)}
+    return {**format_summary(cluster), "nodes": node_count}
 
 
 def _format_address(cluster: ClusterHealth, health: AddressHealth) -> dict[str, Any]:
@@ -310,7 +308,6 @@ def _format_address(cluster: ClusterHealth, health: AddressHealth) -> dict[str, 
     - `failover`: Whether a failover would work now, as "yes", "no" or "unknown".
     - `phase`: "moving" until EC2 confirms a move, and "settled" otherwise.
     - `granted_by`: The ID of the rule that made the current grant.
-    - `group`: The sorted resources of the IPs that move together, including this IP's resource.
     - `now`: The decision that the rules would make if they were evaluated now.
     """
     context, address = health.context, health.context.address
@@ -333,7 +330,6 @@ def _format_address(cluster: ClusterHealth, health: AddressHealth) -> dict[str, 
         "term": address.term,
         "phase": address.phase.value,
         "granted_by": address.rule,
-        "group": sorted(member.resource for member in context.group),
         "request": _format_request(context),
         "split_brain": address.split_brain_claimant is not None,
         "now": {"rule": decision.rule, "message": decision.message},
