@@ -12,8 +12,8 @@ packages="$packages pacemaker pacemaker-cli-utils pcs resource-agents systemd ut
 packages="$packages fence-agents nginx postgresql python3-boto3 python3-requests resource-agents-paf"
 # The agent's packages, their repository and the Ansible role
 packages="$packages apt-utils createrepo-c dnf gnupg lintian man-db python3-apt rpm rpmlint"
-# Metrics, alert rules and dashboards
-packages="$packages chromium chromium-driver prometheus prometheus-node-exporter"
+# The dashboard's browser tests
+packages="$packages chromium chromium-driver"
 # The IAM policy evaluator, which works with any installation of Node.js
 command -v npm >/dev/null || packages="$packages npm"
 missing=
@@ -37,7 +37,7 @@ apt-get update -qq
 # shellcheck disable=SC2086 # Word splitting is intended.
 apt-get install -y -qq --no-install-recommends $missing >/dev/null
 # Keep the newly installed services from starting at the next boot.
-for service in corosync nginx pacemaker postgresql prometheus prometheus-node-exporter; do
+for service in corosync nginx pacemaker postgresql; do
     case "$missing " in *" $service "*) systemctl --quiet disable "$service" 2>/dev/null || : ;; esac
 done
 case "$missing " in *" pcs "*) systemctl --quiet disable pcsd pcsd-ruby 2>/dev/null || : ;; esac

@@ -14,6 +14,6 @@ Fakes:
 Agent code that does not run here: the command line and signal handling, HTTP and request signing,
 the socket server, the parser of `crm_mon`'s XML and the lookup of the node's name, the forecast
 with `crm_simulate`, and the calls to Corosync's libraries. The simulated agents are configured
-without metrics and `unreachable_command`. The service graph does not run either, so no part of a
-service is ever reported as missing.
+without `unreachable_command`. The service graph does not run either, so no part of a service is
+ever reported as missing.
 """

@@ -119,7 +119,7 @@ situations, such as an outage of all AWS APIs while the nodes stay healthy.
 
 CPU use is a percentage of one core, averaged over four idle minutes on each node. Pacemaker's
 alert and the 10 s monitor interval are those that `eip-agent setup` configures. The quorum device
-and metrics are off; each of them adds CPU use.
+is off; it adds CPU use.
 
 {agent}
 

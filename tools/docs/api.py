@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 
-from eip_agent import metrics
 from eip_arbiter.api.handler import ACTIONS
 
 from tools.docs import ROOT
@@ -19,22 +18,6 @@ ALARMS = {
     if resource["Type"] == "AWS::CloudWatch::Alarm"
 }
 
-# The agent does not declare its labels. test_prometheus.py compares these with a real export.
-_PROMETHEUS_LABELS = {
-    "info": ["instance_id", "version"],
-    "call_success": ["call"],
-    "last_success_timestamp_seconds": ["call"],
-    "pacemaker_state": ["state"],
-    "peer_reachable": ["peer"],
-    "resource_state": ["resource", "state"],
-    "resource_could_run": ["resource"],
-    "failover_possible": ["resource"],
-    "address_held": ["resource", "address"],
-    "address_associated": ["resource", "address"],
-    "address_term": ["resource"],
-    "address_pending": ["resource"],
-}
-
 
 def render_page() -> str:
     """Return the page as Markdown."""
@@ -43,7 +26,6 @@ def render_page() -> str:
         actions=",\n".join(f"[`{name}`](../../events/invoke/{name}.json)" for name in ACTIONS),
         events=format_table(("`detail-type`", "Meaning", "Format"), _list_events()),
         alarms=format_table(("Alarm", "Metrics", "Breaching minutes"), _list_alarms()),
-        prometheus=format_table(("Metric", "Labels", "Meaning"), _list_prometheus_metrics()),
     )
 
 
@@ -69,8 +51,3 @@ def _list_alarms() -> Iterator[Row]:
             format_names(sorted({source["MetricName"] for source in sources})),
             f"{alarm.get('DatapointsToAlarm', periods)} of {periods}",
         )
-
-
-def _list_prometheus_metrics() -> Iterator[Row]:
-    for name, help_text in metrics.METRICS.items():
-        yield f"`{metrics.PREFIX}{name}`", format_names(_PROMETHEUS_LABELS.get(name, ())), help_text

@@ -30,7 +30,7 @@ Support:
     task: Runs the background tasks, and contains the errors of the optional ones.
     runtime_files: The files that survive a restart of the agent.
     aws/: Clients for the AWS APIs and the instance metadata service.
-    config, log, metrics, system: Settings, logging, Prometheus metrics and OS access.
+    config, log, system: Settings, logging and OS access.
 """
 
 __version__ = "0.4.0"

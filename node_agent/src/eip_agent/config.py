@@ -39,7 +39,6 @@ _PORT = r"([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2]
 _HOST = r"([A-Za-z0-9][A-Za-z0-9.-]*|\[[0-9A-Fa-f:]+\])"
 _URL = re.compile(rf"https?://{_HOST}(:{_PORT})?/?\Z", re.ASCII)
 _PROXY = re.compile(rf"http://{_HOST}:{_PORT}/?\Z", re.ASCII)
-_METRICS = re.compile(r"/.+\.prom\Z")  # node_exporter ignores files with other extensions.
 
 _EXPECTED_NAME = "1 to 64 letters, digits, dots, dashes and underscores with no leading dot or dash"
 _EXPECTED_URL = "an http(s) URL without a path"
@@ -118,8 +117,6 @@ class Settings:
         metadata_endpoint: The URL of IMDS.
         corosync_cfgtool: A command line that shows Corosync's links. If empty, libcfg is used.
         unreachable_command: A command line to run when the arbiter becomes unreachable or recovers.
-        metrics_file: A file for Prometheus metrics. If empty, no file is written.
-        metrics_port: A port on 127.0.0.1 for Prometheus metrics. If empty, no port is opened.
         log_level: The lowest level that is logged.
     """
 
@@ -149,8 +146,6 @@ class Settings:
     metadata_endpoint: str = _setting("http://169.254.169.254", _URL.match, _EXPECTED_URL)
     corosync_cfgtool: str = _setting("", _is_command, _EXPECTED_COMMAND)
     unreachable_command: str = _setting("", _is_command, _EXPECTED_COMMAND)
-    metrics_file: str = _setting("", _METRICS.match, "an absolute path that ends in .prom")
-    metrics_port: str = _setting("", re.compile(rf"{_PORT}\Z", re.ASCII).match, "a port")
     log_level: str = _setting("info", _LOG_LEVELS.__contains__, f"one of {', '.join(_LOG_LEVELS)}")
 
     def get_endpoint_url(self, service: str) -> str:

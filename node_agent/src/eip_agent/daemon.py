@@ -63,8 +63,6 @@ from eip_agent.task import Task, run_task
 if TYPE_CHECKING:
     from eip_contract.report import NodeReport
 
-    from eip_agent.metrics import Exporter
-
 logger = Logger(__name__)
 
 EX_SOFTWARE = 70
@@ -235,7 +233,6 @@ class Agent:
             resources=ResourceStateMachine(store, settings, self._reporter, self._source),
         )
         self._server = environment.listen(handler.handle)
-        self._exporter = _build_exporter(store, settings, self._clock)
 
     def _build_publisher(self, identity: Identity) -> Publisher:
         """Return the publisher that sends reports via EventBridge.
@@ -278,7 +275,6 @@ class Agent:
             Task("read_instance_metadata", self._imds_poller.poll, self._store.metadata_wake),
             Task("refresh_credentials", self._refresh_credentials),
             Task("write_state_cache", self._status_cache.step, is_optional=True),
-            *(self._exporter.list_tasks() if self._exporter else ()),
         ]
         if self._settings.unreachable_command:
             tasks.append(Task("run_unreachable_command", self._outage_hook.step, is_optional=True))
@@ -306,10 +302,8 @@ class Agent:
             self._store.changed.wait(max(0.0, min(due_in_seconds, max_wait_seconds)))
 
     def shut_down(self) -> None:
-        """Send a final report and stop exporting metrics. The node keeps its floating IPs."""
+        """Send a final report. The node keeps its floating IPs."""
         self._reporter.shut_down(is_uninstalled=self._source.is_uninstalled())
-        if self._exporter:
-            self._exporter.stop()
 
     def _refresh_credentials(self) -> float:
         """Renew the IAM role's credentials if needed; return the seconds until the next check.
@@ -361,14 +355,6 @@ def _choose_incarnation(clock: AwsClock, metadata: InstanceMetadata, arbiter: Ar
         with contextlib.suppress(AwsError):
             arbiter.get_status(consistent=False)
     return clock.now_ms() // 1000
-
-
-def _build_exporter(store: StateStore, settings: Settings, clock: AwsClock) -> Exporter | None:
-    if not settings.metrics_file and not settings.metrics_port:
-        return None
-    from eip_agent.metrics import Exporter  # noqa: PLC0415 - saves memory if metrics are off
-
-    return Exporter(store, settings, clock)
 
 
 def _try_glibc_call(function: str, *arguments: int) -> None:

@@ -142,7 +142,7 @@ def log_traceback(level: int, error: BaseException) -> None:
 class CallStatus:
     """Tracks whether a repeated operation is failing, and logs when it fails and recovers.
 
-    `eip-agent status` and the metrics show the same information. Times are seconds on `clock`.
+    `eip-agent status` shows the same information. Times are seconds on `clock`.
     Each log line includes the name of the `operation`, such as "publish_report", and the `fields`.
 
     Attributes:

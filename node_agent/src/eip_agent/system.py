@@ -232,7 +232,7 @@ def read_until(
 
 
 class HttpHeadReader:
-    """Reads the head (first line and headers) of an HTTP/1 message, with time and size limits.
+    """Reads the head (status line and headers) of an HTTP/1 response, with time and size limits.
 
     The parser accepts what `http.client` and curl accept: a line may end with a bare LF, the reason
     phrase is optional, and interim (1xx) responses are skipped. `http.client` itself is not used,

@@ -23,12 +23,9 @@ OPTIONAL_TASKS = {
     "poll_node_list",
     "query_scheduler",
     "run_unreachable_command",
-    "serve_metrics",
-    "write_metrics",
     "write_state_cache",
 }
 PLANTED_ERRORS = """
-from eip_agent import metrics
 from eip_agent.pacemaker import cluster_monitor, tasks
 
 def _fail(*_):
@@ -36,15 +33,13 @@ def _fail(*_):
 
 tasks.ServiceMonitor.step = tasks.ForecastUpdater.step = tasks.find_unconfigured = _fail
 StatusCache.step = OutageHook.step = cluster_monitor.find_stop_reasons = _fail
-metrics.Exporter._serve = metrics.Exporter._write_file = _fail
 """
 
 
 @pytest.fixture(scope="module")
 def env() -> Iterator[Environment]:
     with real_cluster() as env:
-        metrics = {"metrics_file": "/run/eip-agent/agent.prom", "metrics_port": "9833"}
-        install(env, unreachable_command="true", **metrics)
+        install(env, unreachable_command="true")
         # With `on-fail=stop`, a crash leaves the IP on a node without its service.
         monitor = "op monitor interval=2s on-fail=stop"
         for command in (

@@ -52,17 +52,14 @@ def start(node: FakeNode, systemd: Systemd) -> subprocess.Popen[bytes]:
 def test_agent_is_ready_before_imds_responds_and_reports_afterward(
     node: FakeNode, tmp_path: Path
 ) -> None:
-    systemd, metrics = Systemd(tmp_path), tmp_path / "eip-agent.prom"
-    node.write_config(metrics_file=metrics)
+    systemd = Systemd(tmp_path)
     node.region.metadata_up = False
     start(node, systemd)
     wait_until(lambda: systemd.count("READY=1"), "the agent is ready")
     wait_until(lambda: systemd.count("WATCHDOG=1") >= 2, "the agent pings the watchdog")
     assert not node.socket.exists()
-    assert not metrics.exists(), "metrics would suggest that the agent is alive"
     node.region.metadata_up = True
     wait_until(lambda: node.region.reports, "the agent reports")
-    wait_until(metrics.exists, "there are metrics")
     pings = systemd.count("WATCHDOG=1")
     wait_until(lambda: systemd.count("WATCHDOG=1") > pings, "the watchdog pings continue")
     assert systemd.count("READY=1") == 1

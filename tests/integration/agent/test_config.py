@@ -107,8 +107,6 @@ def test_service_endpoints_come_from_the_file_or_from_aws_variables(tmp_path: Pa
         ("state_dir = var", "state_dir: 'var' is not an absolute path"),
         ("unreachable_command = mail 'x", 'unreachable_command: "mail \'x" is not a command'),
         ("health_tcp = a:1", "health_tcp: no longer supported (see NODE HEALTH in"),
-        ("metrics_file = /run/eip-agent/metrics", "/metrics' is not an absolute path that ends in"),
-        ("metrics_port = 0.0.0.0:80", "metrics_port: '0.0.0.0:80' is not a port"),
     ],
 )
 def test_error_names_the_setting_and_its_value(tmp_path: Path, line: str, message: str) -> None:

@@ -24,7 +24,6 @@ def test_forecast_is_read_only_for_display_and_for_failover_requests() -> None:
     assert readers == {
         "failover_requests._begin",
         "failover_requests._find_scheduler_blocker",
-        "metrics.collect_resources",
         "report_rules.describe_resource",
         "report_rules.get_placement",
     }
