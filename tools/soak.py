@@ -87,7 +87,7 @@ class Suite:
 def build_suites() -> list[Suite]:
     """Return all suites."""
     pythons = [path for minor in range(9, 15) if (path := find_interpreter(f"3.{minor}"))]
-    fault_modes, releases = ("", "--overlay", "--predictions"), ("trixie", "sid", "bookworm")
+    fault_modes, releases = ("", "--overlay"), ("trixie", "sid", "bookworm")
     quorum_policies = ("freeze", "stop")
     services = ("postgres", "web", "overlay")
     move_variants = ("paf", "web", "three quorum converted")
@@ -115,7 +115,7 @@ def build_suites() -> list[Suite]:
             "10 random faults on real clusters",
             25,
             lambda seed: (
-                f"{run} tools.lab.random_faults --runs 10 --seed {seed} {fault_modes[seed % 3]}"
+                f"{run} tools.lab.random_faults --runs 10 --seed {seed} {fault_modes[seed % 2]}"
             ),
             program="pcs",
         ),

@@ -28,7 +28,6 @@ class Suite(Flag):
 
     SIMULATION = auto()
     FAULTS = auto()
-    PREDICTIONS = auto()
 
 
 _SIM, _LAB, _BOTH = Suite.SIMULATION, Suite.FAULTS, Suite.SIMULATION | Suite.FAULTS
@@ -77,7 +76,6 @@ class Limit(Enum):
     ROUTES_AGREE = 10, "route tables agree within {} s"
     HEALTHY_IN_LAB = 120, "is fully healthy within {} s after one or two faults"
     HEALTHY = 300, "and within {} s after any sequence of faults"
-    PREDICTED_FAILOVER = 45, "another node serves within {} s of a failure"
     VOTE_LEASE = 20, "valid for {} s"
     QUORUM_OVERLAP_FREEZE = 3, "Both can keep quorum for {} s"
     QUORUM_OVERLAP_STOP = 10, "({} s with `stop`)"
@@ -437,23 +435,6 @@ class Allowance(Enum):
         "Pacemaker needs up to {} s to find the second instance",
     )
 
-    # Predictions.
-    STALE_READINESS = Terms(
-        Suite.PREDICTIONS, 13,
-        "an agent polls Pacemaker every 10 s, and then reports",
-        "can be out of date for {} s after you change",
-    )
-    SLOW_SCHEDULER = Terms(
-        Suite.PREDICTIONS, 25,
-        "Pacemaker's scheduler responds slowly on a busy node",
-        "the scheduler can add up to {} s",
-    )
-    STOPPED_AGENT = Terms(
-        Suite.PREDICTIONS, 25,
-        "the arbiter detects a stopped agent only by its missing reports",
-        "can still count as ready for {} s",
-    )
-
     # The test machine. These do not apply to the product.
     SLOW_DELIVERY = Terms(
         _LAB, 3,
@@ -550,13 +531,9 @@ def describe_usage(suite: Suite, used: Mapping[str, int]) -> dict[str, dict[str,
     }
 
 
-def format_usage(
-    suite: Suite,
-    used: Mapping[str, int],
-    meaning: str = "how often a check would have failed without the allowance",
-) -> Iterator[str]:
+def format_usage(suite: Suite, used: Mapping[str, int]) -> Iterator[str]:
     """Yield the lines of a table of a suite's allowances, the most used first."""
-    yield f"allowances (used: {meaning}):"
+    yield "allowances (used: how often a check would have failed without the allowance):"
     yield f"  {'name':<24}{'used':>6}{'limit':>8}  reason"
     for key, row in sorted(describe_usage(suite, used).items(), key=lambda item: -item[1]["used"]):
         limit = "-" if row["limit_seconds"] is None else f"{row['limit_seconds']:g} s"

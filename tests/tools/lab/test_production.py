@@ -121,7 +121,7 @@ def test_random_runs_freeze_a_node_only_without_fencing(variant: str, can_freeze
     assert ("freeze" in kinds) is can_freeze
 
 
-@pytest.mark.parametrize("option", ["--kind=freeze", "--overlay", "--nodes=3", "--predictions"])
+@pytest.mark.parametrize("option", ["--kind=freeze", "--overlay", "--nodes=3"])
 def test_random_runs_reject_an_option_that_the_variant_does_not_support(option: str) -> None:
     with pytest.raises(SystemExit):
         parse_arguments(["--production", "postgres", option])

@@ -8,7 +8,7 @@ A run is one experiment on a healthy cluster. It passes through these modules:
 4. `invariants` and `quorum_invariants` check the record, with the help of `analysis`.
 5. `report` prints the result.
 
-With `--predictions`, the `predictions` package replaces steps 1 to 4. With `--production`, the
-modules `production_plan`, `production` and `service_invariants` do. In all modes, `__main__`
-distributes the runs among `worker` processes, each of which has its own cluster.
+With `--production`, the modules `production_plan`, `production` and `service_invariants` replace
+steps 1 to 4. In both modes, `__main__` distributes the runs among `worker` processes, each of which
+has its own cluster.
 """

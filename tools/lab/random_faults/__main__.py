@@ -26,7 +26,6 @@ from tools.lab.production.variants import VARIANTS, VARIANTS_WITH_ARBITER
 from tools.lab.random_faults import report
 from tools.lab.random_faults.outcome import Outcome
 from tools.lab.random_faults.plan import KINDS, draw_plan, get_cluster_size
-from tools.lab.random_faults.predictions.plan import get_cluster_index
 from tools.lab.random_faults.production_plan import draw_production_plan, is_supported
 from tools.lab.random_faults.worker import Options
 
@@ -44,12 +43,10 @@ def parse_arguments(argv: Sequence[str] | None = None) -> argparse.Namespace:
     add("--seed", type=int, help="seed from which the runs are drawn")
     add("--first", type=int, default=1, help="number of the first run")
     add("--nodes", type=int, choices=(2, 3), help="select only runs with this many nodes")
-    add("--predictions", action="store_true", help="check that readiness and doctor are right")
     add("--jobs", type=int, default=2, help="maximum number of clusters at a time")
     add("--timeline", action="store_true", help="also print the details of runs that pass")
     add("--json", type=Path, metavar="FILE", help="write the report to this file")
     add("--logs", metavar="DIR", help="save the node logs of failed runs")
-    add = parser.add_argument_group("options that do not apply to --predictions").add_argument
     add("--kind", choices=KINDS, help="select only runs with this kind of fault")
     add("--layout", choices=LAYOUTS, help="how the nodes reach AWS")
     add("--new-address-seconds", type=float, help="time until EC2 replaces a node's public IP")
@@ -64,8 +61,6 @@ def parse_arguments(argv: Sequence[str] | None = None) -> argparse.Namespace:
     if args.production:
         _check_production_arguments(parser, args)
         args.nodes = VARIANTS[args.production].size
-    if args.predictions and (args.quorum_device or args.kind or args.overlay):
-        parser.error("--predictions cannot be combined with --quorum-device, --kind or --overlay")
     if args.quorum_device:
         if args.nodes not in (None, TWO_NODES):
             parser.error("--quorum-device requires two nodes")
@@ -78,7 +73,7 @@ def parse_arguments(argv: Sequence[str] | None = None) -> argparse.Namespace:
 
 
 def _check_production_arguments(parser: argparse.ArgumentParser, args: argparse.Namespace) -> None:
-    for name in ("predictions", "nodes", "layout", "overlay", "quorum_device"):
+    for name in ("nodes", "layout", "overlay", "quorum_device"):
         if getattr(args, name) != parser.get_default(name):
             parser.error(f"--production cannot be combined with --{name.replace('_', '-')}")
     if args.kind and not is_supported(args.kind, VARIANTS[args.production]):
@@ -89,11 +84,8 @@ def assign_batches(args: argparse.Namespace) -> list[list[list[int]]]:
     """Group the runs that can share a cluster into batches, and return each worker's batches."""
     batches: dict[tuple[int, int], list[int]] = {}
     for index, number in enumerate(itertools.islice(_select_runs(args), args.runs)):
-        if args.predictions:
-            cluster_index = get_cluster_index(number)
-        else:
-            # In these two modes, all runs have two nodes. Split them to keep all workers busy.
-            cluster_index = index % args.jobs if args.quorum_device or args.production else 0
+        # In these two modes, all runs have two nodes. Split them to keep all workers busy.
+        cluster_index = index % args.jobs if args.quorum_device or args.production else 0
         batches.setdefault((get_cluster_size(number), cluster_index), []).append(number)
     workers = min(args.jobs, len(batches))
     return [list(batches.values())[worker::workers] for worker in range(workers)]
@@ -136,19 +128,12 @@ def _execute_runs(args: argparse.Namespace) -> Iterator[Outcome]:
     for count, data in enumerate(run_workers(commands), 1):
         outcome = Outcome(**data)
         lines = [f"{count:4}/{args.runs}  {report.format_run(outcome)}"]
-        lines += [f"Replayed after {replay['error']}" for replay in outcome.replays]
+        lines += [f"Replayed after {error}" for error in outcome.replays]
         if outcome.violations or args.timeline:
             lines += [*outcome.violations, *outcome.details]
             lines.append(f"To repeat, run: {format_repeat_command(options, outcome.number)}")
         print(*lines, sep="\n      ", flush=True)
         yield outcome
-
-
-def _get_allowance_suite(args: argparse.Namespace) -> Suite | None:
-    """Return the suite whose allowances apply. The checks of a client's record grant none."""
-    if args.production:
-        return None
-    return Suite.PREDICTIONS if args.predictions else Suite.FAULTS
 
 
 def main() -> int:
@@ -167,7 +152,8 @@ def main() -> int:
         print(f"The lab failed:\n{error}", file=sys.stderr)
         return 3
     seconds = round(time.monotonic() - started_at)
-    suite = _get_allowance_suite(args)
+    # The checks of a client's record grant no allowances.
+    suite = None if args.production else Suite.FAULTS
     print(f"Finished in {seconds} s\n", *report.format_summary(outcomes, suite), sep="\n")
     if args.json:
         document = {"seed": args.seed, "seconds": seconds}

@@ -25,14 +25,13 @@ class Outcome:
         plan: A description of the plan.
         categories: The rows of the summary table in which the run counts.
         violations: One message per violation, prefixed with the name of the check.
-        details: The timeline of the run, or the prediction and the actual result.
+        details: The timeline of the run.
         moves: How often the IP moved to another node.
-        recovery_seconds: The time from the end of the last fault to a healthy cluster. For a
-            prediction run, the time from the fault to the failover, or None if there was none.
+        recovery_seconds: The time from the end of the last fault to a healthy cluster.
             On a production cluster, the client's downtime.
         allowances_used: How often the run needed each allowance.
         database_overlaps: For each time the database ran on both nodes, the seconds by reason.
-        replays: The cause and the error message of each discarded attempt at this run.
+        replays: The error message of each discarded attempt at this run.
     """
 
     number: int
@@ -45,7 +44,7 @@ class Outcome:
     recovery_seconds: float | None = None
     allowances_used: dict[str, int] = field(default_factory=dict)
     database_overlaps: list[dict[str, float]] = field(default_factory=list)
-    replays: list[dict[str, str]] = field(default_factory=list)
+    replays: list[str] = field(default_factory=list)
 
 
 def evaluate_record(record: RunRecord) -> Outcome:

@@ -29,17 +29,10 @@ def format_summary(outcomes: Sequence[Outcome], suite: Suite | None) -> Iterator
     yield _format_row("total", outcomes)
     yield from _format_database_overlaps(outcomes)
     yield ""
-    if suite is Suite.PREDICTIONS:
-        # A run requests its prediction only once, so the result without the wait is unknown.
-        meaning = "how many runs waited for the allowance before they requested a prediction"
-        yield from format_usage(suite, _count_allowances(outcomes), meaning)
-    elif suite:
+    if suite:
         yield from format_usage(suite, _count_allowances(outcomes))
-    replays, failed = _count_replays(outcomes), _list_failed_runs(outcomes)
-    yield (
-        f"\nReplayed runs: {replays['slow_machine']} after a wrong prediction on a slow machine, "
-        f"{replays['lab_failure']} after a failure of the lab"
-    )
+    yield f"\nRuns replayed after a failure of the lab: {_count_replays(outcomes)}"
+    failed = _list_failed_runs(outcomes)
     yield f"VIOLATIONS in runs {failed}" if failed else f"No violations in {len(outcomes)} runs"
 
 
@@ -82,6 +75,5 @@ def _count_allowances(outcomes: Sequence[Outcome]) -> Counter[str]:
     return sum((Counter(outcome.allowances_used) for outcome in outcomes), Counter())
 
 
-def _count_replays(outcomes: Sequence[Outcome]) -> dict[str, int]:
-    causes = [replay["cause"] for outcome in outcomes for replay in outcome.replays]
-    return {cause: causes.count(cause) for cause in ("slow_machine", "lab_failure")}
+def _count_replays(outcomes: Sequence[Outcome]) -> int:
+    return sum(len(outcome.replays) for outcome in outcomes)

@@ -32,16 +32,13 @@ from tools.lab.random_faults.execution import execute_plan
 from tools.lab.random_faults.health import UnhealthyClusterError
 from tools.lab.random_faults.outcome import Outcome, evaluate_record
 from tools.lab.random_faults.plan import draw_plan, get_cluster_size
-from tools.lab.random_faults.predictions.cluster import start_prediction_lab
-from tools.lab.random_faults.predictions.execution import SlowMachineError, evaluate_prediction
-from tools.lab.random_faults.predictions.plan import draw_prediction_plan
 from tools.lab.random_faults.production import ProductionRun
 from tools.lab.random_faults.production_plan import draw_production_plan
 from tools.lab.random_faults.recorder import Recorder
 from tools.lab.random_faults.stalls import StallDetector
 
 DEFAULT_LAYOUT = "dual-stack"
-_MAX_CLUSTERS_PER_FAULT_BATCH = 4
+_MAX_CLUSTERS_PER_BATCH = 4
 _LAB_ERRORS = UnhealthyClusterError, ClusterError, RuntimeError, OSError, subprocess.SubprocessError
 
 
@@ -50,7 +47,6 @@ class Options:
     """The command-line options that affect a worker. `--help` describes them."""
 
     seed: int = 1
-    predictions: bool = False
     layout: str = DEFAULT_LAYOUT
     new_address_seconds: float = 20.0
     overlay: bool = False
@@ -88,37 +84,35 @@ def run_batch(options: Options, numbers: Sequence[int]) -> Iterator[Outcome]:
     """Execute the runs in order, and replace the cluster whenever it becomes unusable.
 
     A run that produces no valid result is replayed once on a new cluster, and counts as a violation
-    if that happens again. A fault run is replayed only if no fault had been injected yet.
+    if that happens again. A run is replayed only if no fault had been injected yet.
 
     Raises:
-        ClusterError: A batch of fault runs needed too many clusters.
+        ClusterError: The batch needed too many clusters.
     """
     if options.production:
         yield from _run_on_production_clusters(options, numbers)
         return
-    run_on_new_cluster = _run_predictions if options.predictions else _run_faults
-    replayable_errors = _LAB_ERRORS if options.predictions else (UnhealthyClusterError,)
-    max_clusters = 2 * len(numbers) if options.predictions else _MAX_CLUSTERS_PER_FAULT_BATCH
     pending = list(numbers)
-    replays: list[dict[str, str]] = []
-    for _ in range(max_clusters):
+    replays: list[str] = []
+    for _ in range(_MAX_CLUSTERS_PER_BATCH):
         try:
-            for outcome in run_on_new_cluster(options, tuple(pending)):
+            for outcome in _run_faults(options, tuple(pending)):
                 pending.remove(outcome.number)
                 outcome.replays, replays = replays, []
                 yield outcome
-        except replayable_errors as error:
-            cause = "slow_machine" if isinstance(error, SlowMachineError) else "lab_failure"
+        except UnhealthyClusterError as error:
             message = f"{type(error).__name__}: {error}"
             if replays:
-                outcome = _build_failure(options, pending.pop(0), f"{cause}: {message}")
+                outcome = _build_failure(options, pending.pop(0), f"lab_failure: {message}")
                 outcome.replays, replays = replays, []
                 yield outcome
             else:
-                replays = [{"cause": cause, "error": message}]
+                replays = [message]
         if not pending:
             return
-    raise ClusterError(f"Cannot execute runs {pending}: {max_clusters} clusters became unhealthy")
+    raise ClusterError(
+        f"Cannot execute runs {pending}: {_MAX_CLUSTERS_PER_BATCH} clusters became unhealthy"
+    )
 
 
 def _run_faults(options: Options, numbers: Sequence[int]) -> Iterator[Outcome]:
@@ -143,7 +137,7 @@ def _run_on_production_clusters(options: Options, numbers: Sequence[int]) -> Ite
     A cluster that fails to start is replaced once, because an error here ends all workers.
     """
     pending, variant, stalls = list(numbers), VARIANTS[options.production], StallDetector()
-    replays: list[dict[str, str]] = []
+    replays: list[str] = []
     while pending:
         with contextlib.ExitStack() as stack:
             try:
@@ -151,7 +145,7 @@ def _run_on_production_clusters(options: Options, numbers: Sequence[int]) -> Ite
             except _LAB_ERRORS as error:
                 if replays:
                     raise
-                replays = [{"cause": "lab_failure", "error": f"{type(error).__name__}: {error}"}]
+                replays = [f"{type(error).__name__}: {error}"]
                 continue
             while pending and ctx.is_reusable:
                 plan = draw_production_plan(options.seed, pending.pop(0), variant)
@@ -165,21 +159,8 @@ def _run_on_production_clusters(options: Options, numbers: Sequence[int]) -> Ite
                 yield outcome
 
 
-def _run_predictions(options: Options, numbers: Sequence[int]) -> Iterator[Outcome]:
-    plans = [draw_prediction_plan(options.seed, number) for number in numbers]
-    with start_prediction_lab(plans[0].cluster) as lab:
-        for plan in plans:
-            outcome = evaluate_prediction(lab, plan)
-            if options.logs and outcome.violations:
-                lab.cluster.save_logs(Path(options.logs, f"prediction-{plan.number}"))
-            yield outcome
-
-
 def _build_failure(options: Options, number: int, violation: str) -> Outcome:
-    if options.predictions:
-        plan = str(draw_prediction_plan(options.seed, number))
-    else:
-        plan = str(draw_plan(options.seed, number, overlay=options.overlay))
+    plan = str(draw_plan(options.seed, number, overlay=options.overlay))
     return Outcome(number, get_cluster_size(number), plan, ["no result"], [violation])
 
 
