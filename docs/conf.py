@@ -40,7 +40,6 @@ NAVIGATION = {
         "docs/internals/merge",
         "docs/internals/aws-assumptions",
         "docs/internals/testing",
-        "docs/internals/limits",
         "docs/internals/benchmarks",
         "docs/internals/quorum-device-comparison",
         "node_agent/README",

@@ -6,9 +6,6 @@ would then loosen its own test.
 A limit is what a check requires. An allowance is extra time, or an exception, that a check grants
 under a stated condition. Checks request allowances from an `AllowanceLedger`, which counts how
 often each allowance was needed. Do not add or widen an allowance in order to make a run pass.
-
-docs/internals/limits.md describes all values. tests/e2e/docs/test_limits.py looks for each `phrase`
-on that page.
 """
 
 from __future__ import annotations
