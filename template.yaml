@@ -16,14 +16,6 @@ Metadata:
     Labels: [elastic-ip, floating-ip, failover, high-availability, pacemaker, corosync, multi-az]
 
 Parameters:
-  # Every value within these bounds satisfies the timing rule in docs/internals/architecture.md. CloudFormation rejects
-  # other values before it changes anything.
-  DriftSeconds:
-    Type: Number
-    Default: 15
-    MinValue: 15
-    MaxValue: 300
-    Description: Seconds after a move during which the arbiter ignores a node's report that its floating IP is missing
   LogRetentionDays:
     Type: Number
     Default: 30
@@ -121,7 +113,6 @@ Globals:
         BUS_NAME: !Ref Bus
         TOPIC_ARN: !Ref AlertTopic
         RUNBOOK_URL: !Ref RunbookUrl
-        DRIFT_SECONDS: !Ref DriftSeconds
         ROUTES: !Ref EnableOverlayIps
         ROUTES_ROLE: !Ref RouteTablesRole
 

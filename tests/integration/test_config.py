@@ -62,12 +62,9 @@ def test_function_fails_to_start_and_names_each_missing_setting(
     assert any("SettingsError" in line.text for line in failed.logs)
 
 
-@pytest.mark.parametrize("value", ["", "0", " 3", "-3", "3s", "0x3", "٣", "1e1"])
-def test_drift_seconds_is_rejected_unless_positive_integer(
-    deployed_env: Mapping[str, str], value: str
-) -> None:
-    assert get_settings_errors({**deployed_env, "DRIFT_SECONDS": value}) == [
-        f"DRIFT_SECONDS is {value!r}, not a whole number above 0"
+def test_invalid_setting_is_reported_with_its_value(deployed_env: Mapping[str, str]) -> None:
+    assert get_settings_errors({**deployed_env, "ROUTES": "yes"}) == [
+        "ROUTES is 'yes', not true or false"
     ]
 
 

@@ -22,6 +22,8 @@ from tools.lab.emulator.stack import Stack
 from tools.lab.emulator.translate import translate
 
 Update = Callable[..., Stack]
+ROLE = "arn:aws:iam::123456789012:role/routes"
+"""A parameter value that changes the functions' environment, but not how an Elastic IP moves."""
 
 
 @pytest.fixture
@@ -66,7 +68,7 @@ def test_update_during_ec2_call_loses_no_report_or_history_entry(
     eventually(lambda: delay.hits == 1, "the EC2 call is delayed")
     assert (cluster.address.phase, cluster.holder) == (Phase.MOVING, "n2")
     before = cluster.table().keys()
-    update(DriftSeconds="40", LogRetentionDays="7")
+    update(RouteTablesRole=ROLE, LogRetentionDays="7")
     meanwhile = [cluster.put(cluster.claims("n2", lost=())) for _ in range(3)]
     for event in meanwhile:
         (invocation,) = invocations.of_event(event)
@@ -93,7 +95,7 @@ def test_update_during_ec2_call_loses_no_report_or_history_entry(
     ]
     assert cluster.granted_terms() == [1, 2]
     assert before <= cluster.table().keys()
-    assert aws.functions.get("Arbitration").spec.environment["DRIFT_SECONDS"] == "40"
+    assert aws.functions.get("Arbitration").spec.environment["ROUTES_ROLE"] == ROLE
     assert cluster.send(cluster.runs("n2")).error is None, "the new version failed"
 
 
@@ -108,9 +110,9 @@ def test_move_started_by_old_version_is_resumed_by_new_version(
     assert refused.hits >= 1
     refused.clear()
     assert (cluster.address.phase, cluster.holder) == (Phase.MOVING, "n2")
-    update(DriftSeconds="40")
+    update(RouteTablesRole=ROLE)
     newer = LocalArbiter(aws)
-    assert newer.arbiter.policy.drift_grace_ms == 40_000
+    assert newer.settings.routes_role == ROLE
     newer.now_ms = local.now_ms
     newer.deliver(cluster.claims("n2"), after_seconds=local.arbiter.policy.move_timeout_ms / 1000)
     assert newer.telemetry.get_labels("decided")[0] == "R031"
@@ -137,7 +139,7 @@ def test_update_replaces_execution_environments_of_old_version(
     cluster.send(cluster.runs("n1"))
     old = aws.functions.get("Arbitration").environments()
     assert old
-    update(DriftSeconds="30")
+    update(RouteTablesRole=ROLE)
     assert cluster.send(cluster.runs("n1")).cold
     assert not any(environment.alive for environment in old)
 

@@ -12,10 +12,8 @@ from __future__ import annotations
 import inspect
 import logging
 from functools import cache
-from pathlib import Path
 from typing import Any, Literal
 
-import yaml
 from eip_agent.aws.client import FUNCTION_TIMEOUT_SECONDS, AwsClock, CredentialProvider, Credentials
 from eip_agent.aws.http import AwsError
 from eip_agent.aws.imds import Identity
@@ -110,13 +108,10 @@ from greenlet import getcurrent
 
 @cache
 def load_policy() -> Policy:
-    """Return the times that a function gets when the stack is deployed with its defaults."""
-    text = (Path(__file__).parents[2] / "template.yaml").read_text()
-    template = yaml.load(text, Loader=yaml.BaseLoader)  # noqa: S506 - it builds only strings
+    """Return the timeouts that a deployed function uses."""
     environment = dict.fromkeys(("STACK_NAME", "TABLE_NAME", "BUS_NAME"), "simulation") | {
         "TOPIC_ARN": "arn:aws:sns:eu-central-1:123456789012:alerts",
         "RUNBOOK_URL": "",
-        "DRIFT_SECONDS": template["Parameters"]["DriftSeconds"]["Default"],
         "ROUTES": "false",
         "ROUTES_ROLE": "",
     }

@@ -30,9 +30,7 @@ def render_page() -> str:
 def _list_parameters() -> Iterator[Row]:
     for name, parameter in STACK["Parameters"].items():
         description = parameter["Description"]
-        if "MinValue" in parameter:
-            description += f". Range: {parameter['MinValue']} to {parameter['MaxValue']}"
-        elif "AllowedValues" in parameter:
+        if "AllowedValues" in parameter:
             description += f". Values: {format_names(parameter['AllowedValues'])}"
         yield f"`{name}`", _format_default(parameter["Default"]), description
 

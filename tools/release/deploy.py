@@ -33,7 +33,7 @@ CHANGE_SET_PENDING = "REVIEW_IN_PROGRESS"
 _OPERATION_START_STATUSES = {"CREATE_IN_PROGRESS", "UPDATE_IN_PROGRESS", "DELETE_IN_PROGRESS"}
 _STACK_SELECTION_OPTIONS = ("stack_name", "region", "profile", "config_file", "config_env")
 _IAM_ENTITY_KINDS = ("Role", "User", "Group")
-_IDENTIFYING_PARAMETER = "DriftSeconds"
+_IDENTIFYING_PARAMETER = "VerifyEventSenders"
 """A parameter that identifies an EIP Arbiter stack, even after a failed deployment."""
 _TABLE_TYPE = "AWS::DynamoDB::Table"
 _DELETE_WAIT = {"Delay": 3, "MaxAttempts": 600}

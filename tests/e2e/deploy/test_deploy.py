@@ -35,6 +35,7 @@ SECOND_NAME = f"{NAME}-test"
 FUNCTIONS = ("Arbitration", "ArbitrationUrgent", "Api", "Reconciler", "Dashboard", "ReadOnlyApi")
 _LAYER_HASH = re.compile(r"[0-9a-f]{10}$")
 STACK_LABEL = f"{NAME} in eu-central-1"
+DEFAULT_RUNBOOK, CUSTOM_RUNBOOK = "https://example.org/default", "https://example.org/custom"
 
 
 @pytest.fixture(scope="module")
@@ -124,7 +125,7 @@ def list_core_layers(aws: Emulator) -> set[str]:
     }
 
 
-def get_drift_seconds(aws: Emulator, stack: str) -> dict[str, str]:
+def get_runbook_urls(aws: Emulator, stack: str) -> dict[str, str]:
     physical_ids = {
         name: physical_id for name, (_, physical_id) in aws.list_resources(stack).items()
     }
@@ -133,7 +134,7 @@ def get_drift_seconds(aws: Emulator, stack: str) -> dict[str, str]:
         name: lambda_client.get_function_configuration(FunctionName=physical_ids[name])
         for name in FUNCTIONS
     }
-    return {n: c["Environment"]["Variables"]["DRIFT_SECONDS"] for n, c in configured.items()}
+    return {n: c["Environment"]["Variables"]["RUNBOOK_URL"] for n, c in configured.items()}
 
 
 def test_makefile_runs_the_tested_module() -> None:
@@ -254,28 +255,29 @@ def test_upgrade_applies_new_code_and_defaults_and_keeps_data_and_custom_values(
     with (aws.build_dir / "Core/python/eip_arbiter/__init__.py").open("a") as module:
         module.write("# A newer version.\n")
     # `sam deploy --guided` saves overrides like these, which include the old defaults.
-    overrides = 'DriftSeconds="15" NotifyEmail="" LogRetentionDays="7" Gone="1" RouteTablesRole=""'
+    overrides = 'RunbookUrl="" NotifyEmail="" LogRetentionDays="7" Gone="1" RouteTablesRole=""'
     config, line = aws.home / "my.toml", "resolve_s3 = true\n"
     extra = f"{line}parameter_overrides = {json.dumps(overrides)}\n"
     config.write_text(config.read_text().replace(line, extra))
-    newer = write_template_variant(aws, "newer.yaml", "    Default: 15\n", "    Default: 20\n")
+    default = "  RunbookUrl:\n    Type: String\n    Default: "
+    newer = write_template_variant(aws, "newer.yaml", f"{default}''", default + DEFAULT_RUNBOOK)
 
     status, message, output = run_make(aws, "deploy", template=newer)
 
     assert (status, message.partition(" Next")[0]) == (0, f"{STACK_LABEL} is updated.")
-    assert "from my.toml: DriftSeconds, Gone, RouteTablesRole\n" in output
+    assert "from my.toml: Gone, RouteTablesRole, RunbookUrl\n" in output
     assert (
         read_saved_options(aws)["parameter_overrides"] == 'LogRetentionDays="7" NotifyEmail=""'
     ), "the empty NotifyEmail is kept, because it differs from the deployed value"
     values = get_parameter_values(dict(aws.describe_stack(NAME)))
-    names = ("DriftSeconds", "LogRetentionDays", "ReconcilerMemory", "NotifyEmail")
-    assert [values[name] for name in names] == ["20", "7", "1769", ""]
+    names = ("RunbookUrl", "LogRetentionDays", "ReconcilerMemory", "NotifyEmail")
+    assert [values[name] for name in names] == [DEFAULT_RUNBOOK, "7", "1769", ""]
     assert aws.describe_stack(NAME)["StackStatus"] == "UPDATE_COMPLETE"
     after = aws.list_resources(NAME)
     for name in ("Table", "Bus", "DeadLetters", "AlertTopic", *FUNCTIONS):
         assert after[name] == before[name]
     assert list_core_layers(aws).isdisjoint(old_layers), "the functions must run the new code"
-    assert get_drift_seconds(aws, NAME) == dict.fromkeys(FUNCTIONS, "20")
+    assert get_runbook_urls(aws, NAME) == dict.fromkeys(FUNCTIONS, DEFAULT_RUNBOOK)
     groups = aws.client("logs").describe_log_groups(logGroupNamePrefix=f"/aws/lambda/{NAME}-")
     assert {group["retentionInDays"] for group in groups["logGroups"]} == {7}
     assert call_api(aws, NAME, action="status", cluster="web")["paused_until_ms"]
@@ -323,7 +325,7 @@ def test_failed_sam_deploy_rolls_back_and_can_be_retried(aws: Emulator) -> None:
     broken = text.replace("\nResources:\n", f"\nResources:\n{conflicting_bus}", 1)
     assert broken != text
     (aws.build_dir / "broken.yaml").write_text(broken)
-    result = aws.deploy(NAME, "broken.yaml", DriftSeconds="40")
+    result = aws.deploy(NAME, "broken.yaml", RunbookUrl="https://example.org/broken")
     assert result.returncode != 0
     pages = aws.client("cloudformation").get_paginator("describe_stack_events")
     events = [
@@ -337,11 +339,11 @@ def test_failed_sam_deploy_rolls_back_and_can_be_retried(aws: Emulator) -> None:
     assert ("Arbitration", "UPDATE_COMPLETE") in {event[:2] for event in before_failure}
     assert aws.describe_stack(NAME)["StackStatus"] == "UPDATE_ROLLBACK_COMPLETE"
     assert aws.list_resources(NAME) == before
-    assert get_drift_seconds(aws, NAME) == dict.fromkeys(FUNCTIONS, "20")
+    assert get_runbook_urls(aws, NAME) == dict.fromkeys(FUNCTIONS, DEFAULT_RUNBOOK)
     assert call_api(aws, NAME, action="resume", cluster="web")["outcome"] == "resumed"
-    assert aws.deploy(NAME, DriftSeconds="30").returncode == 0
-    assert get_drift_seconds(aws, NAME) == dict.fromkeys(FUNCTIONS, "30")
-    assert get_drift_seconds(aws, SECOND_NAME) == dict.fromkeys(FUNCTIONS, "15")
+    assert aws.deploy(NAME, RunbookUrl=CUSTOM_RUNBOOK).returncode == 0
+    assert get_runbook_urls(aws, NAME) == dict.fromkeys(FUNCTIONS, CUSTOM_RUNBOOK)
+    assert get_runbook_urls(aws, SECOND_NAME) == dict.fromkeys(FUNCTIONS, "")
 
 
 def test_removal_is_refused_if_stack_is_in_use_or_unrelated(aws: Emulator) -> None:
@@ -423,11 +425,11 @@ def test_function_url_is_omitted_in_region_without_support(aws: Emulator) -> Non
     assert (status, output) == (1, ""), "sam deploy must not run"
     assert f"function URLs in {region}" in message
 
-    assert run_make(aws, "deploy", *options, "DriftSeconds=25")[0] == 0
+    assert run_make(aws, "deploy", *options, "ReconcilerMemory=3008")[0] == 0
 
     stacks = aws.client("cloudformation", region)
     assert "Lambda::Url" not in str(stacks.get_template(StackName="zurich")["TemplateBody"])
     values = get_parameter_values(stacks.describe_stacks(StackName="zurich")["Stacks"][0])
-    names = ("EnableFunctionUrl", "DriftSeconds", "LogRetentionDays")
-    assert [values[name] for name in names] == ["false", "25", "7"]
+    names = ("EnableFunctionUrl", "ReconcilerMemory", "LogRetentionDays")
+    assert [values[name] for name in names] == ["false", "3008", "7"]
     assert read_saved_options(aws) == {**saved, "parameter_overrides": 'LogRetentionDays="7"'}

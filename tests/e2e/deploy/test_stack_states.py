@@ -77,7 +77,7 @@ def build_stack(status: str, **fields: Any) -> dict[str, Any]:
     identity = {
         "StackName": "one",
         "StackId": "id",
-        "Parameters": [{"ParameterKey": "DriftSeconds"}],
+        "Parameters": [{"ParameterKey": "VerifyEventSenders"}],
     }
     return {**identity, "StackStatus": status, "CreationTime": TIMESTAMP, **fields}
 

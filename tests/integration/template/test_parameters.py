@@ -1,8 +1,7 @@
-"""Tests that all allowed parameter values satisfy the timing rule, and that others are rejected."""
+"""Tests that the functions get valid settings, and that invalid parameter values are rejected."""
 
 from __future__ import annotations
 
-import itertools
 from pathlib import Path
 from typing import Any
 
@@ -16,20 +15,15 @@ from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.intrinsics import TemplateError
 
 PARAMETERS: dict[str, Any] = yaml_parse((ROOT / "template.yaml").read_text())["Parameters"]
-BOUNDS = {
-    name: (declaration["MinValue"], declaration["MaxValue"])
-    for name, declaration in PARAMETERS.items()
-    if "MinValue" in declaration or "MaxValue" in declaration
-}
+INVALID_VALUES = {"LogRetentionDays": "2", "ReconcilerMemory": "much"}
 
 
-def environment(resources: dict[str, Any], values: dict[str, int]) -> dict[str, str]:
-    """Return a function's environment variables for these parameter values."""
+def environment(resources: dict[str, Any]) -> dict[str, str]:
+    """Return a function's environment variables for the parameters' defaults."""
     variables = resources["Arbitration"]["Properties"]["Environment"]["Variables"]
     defaults = {name: declaration.get("Default") for name, declaration in PARAMETERS.items()}
     references = {
         **defaults,
-        **values,
         "AWS::StackName": "the-stack",
         "Table": "the-table",
         "Bus": "the-bus",
@@ -41,31 +35,11 @@ def environment(resources: dict[str, Any], values: dict[str, int]) -> dict[str, 
     }
 
 
-def test_every_duration_parameter_has_bounds() -> None:
-    durations = {name for name in PARAMETERS if name.endswith("Seconds")}
-    assert durations <= BOUNDS.keys()
-    assert "DriftSeconds" in durations
+def test_deployed_timeouts_satisfy_timing_rule(resources: dict[str, Any]) -> None:
+    assert timing_rule.are_timeouts_consistent(read_settings(environment(resources)).policy)
 
 
-def test_every_combination_of_bounds_satisfies_timing_rule(
-    resources: dict[str, Any],
-) -> None:
-    corners = list(itertools.product(*BOUNDS.values()))
-    assert len(corners) == 2 ** len(BOUNDS)
-    for corner in corners:
-        values = dict(zip(BOUNDS, corner, strict=True))
-        settings = read_settings(environment(resources, values))
-        assert timing_rule.are_timeouts_consistent(settings.policy)
-        assert settings.policy.drift_grace_ms == values["DriftSeconds"] * 1000
-
-
-def invalid_values() -> list[tuple[str, str]]:
-    below = [(name, str(low - 1)) for name, (low, _) in BOUNDS.items()]
-    above = [(name, str(high + 1)) for name, (_, high) in BOUNDS.items()]
-    return [*below, *above, ("DriftSeconds", "three"), ("LogRetentionDays", "2")]
-
-
-@pytest.mark.parametrize(("name", "value"), invalid_values(), ids=lambda item: item)
+@pytest.mark.parametrize(("name", "value"), INVALID_VALUES.items(), ids=lambda item: item)
 def test_invalid_value_is_rejected_before_any_function_is_created(
     template_file: Path, tmp_path: Path, name: str, value: str
 ) -> None:
@@ -75,15 +49,14 @@ def test_invalid_value_is_rejected_before_any_function_is_created(
     assert aws.functions.by_name == {}
 
 
-def test_error_names_all_out_of_range_parameters(template_file: Path, tmp_path: Path) -> None:
-    too_high = {name: str(high + 1) for name, (_, high) in BOUNDS.items()}
-    aws = AwsEmulator(template_file, work_dir=tmp_path, parameters=too_high)
+def test_error_names_all_invalid_parameters(template_file: Path, tmp_path: Path) -> None:
+    aws = AwsEmulator(template_file, work_dir=tmp_path, parameters=INVALID_VALUES)
     with pytest.raises(TemplateError) as raised:
         aws.__enter__()
-    for name in too_high:
+    for name in INVALID_VALUES:
         assert f"parameter {name}: " in str(raised.value)
 
 
 def test_function_environment_provides_required_settings(resources: dict[str, Any]) -> None:
-    settings = read_settings(environment(resources, {}))
+    settings = read_settings(environment(resources))
     assert (settings.table_name, settings.bus_name) == ("the-table", "the-bus")

@@ -66,7 +66,8 @@ def test_numeric_parameters_do_not_change_set_of_resources(
     translation: Translation, resources: dict[str, Any], template_file: Path
 ) -> None:
     for name, declaration in translation.template["Parameters"].items():
-        for value in {declaration.get("MinValue"), declaration.get("MaxValue")} - {None}:
+        allowed = declaration["AllowedValues"] if declaration["Type"] == "Number" else []
+        for value in allowed[:1] + allowed[-1:]:
             other = translate(template_file, {name: str(value)}).template["Resources"]
             assert other.keys() == resources.keys(), name
 

@@ -42,7 +42,6 @@ _REQUIRED_VARIABLES = {
     "BUS_NAME": (".+", "a name"),
     "TOPIC_ARN": ("arn:[^:]+:sns:.+", "the ARN of a topic"),
     "RUNBOOK_URL": (".*", "a URL or empty"),
-    "DRIFT_SECONDS": ("0*[1-9][0-9]*", "a whole number above 0"),
     "ROUTES": ("true|false", "true or false"),
     "ROUTES_ROLE": (".*", "a role or empty"),
 }
@@ -106,11 +105,10 @@ def read_settings(environment: Mapping[str, str]) -> Settings:
     ]
     if problems:
         raise SettingsError("invalid settings: " + "; ".join(problems))
-    drift_grace_ms = 1000 * int(environment["DRIFT_SECONDS"])
     return Settings(
         table_name=environment["TABLE_NAME"],
         bus_name=environment["BUS_NAME"],
-        policy=Policy(ec2_call_ms=EC2_CALL_MS, drift_grace_ms=drift_grace_ms),
+        policy=Policy(ec2_call_ms=EC2_CALL_MS),
         moves_routes=environment["ROUTES"] == "true",
         routes_role=environment["ROUTES_ROLE"],
         stack_name=environment["STACK_NAME"],
