@@ -282,8 +282,7 @@ class ControlPlane:
         if response.get("outcome") == "refused":
             code = response.get("reason_code")
             if code == "force_required":
-                effect = "override" if action == "move-ip" else "try anyway"
-                raise ForceRequiredError(response["reason"], f"Use --force to {effect}.")
+                raise ForceRequiredError(response["reason"], "Use --force to try anyway.")
             if code == "dry_run_inconclusive":
                 hint = "Nothing was changed. Try again, or use --force."
                 raise ForceRequiredError(response["reason"], hint)

@@ -25,7 +25,7 @@ from rich.live import Live
 
 from eip_arbiter_cli import __version__, client, onboarding, options, output
 from eip_arbiter_cli.client import CommandError, ExitCode, get_operator_name
-from eip_arbiter_cli.moves import EXIT_CODES, confirm_move, run_failover, select_address
+from eip_arbiter_cli.moves import run_failover, select_address
 from eip_arbiter_cli.network import add_client_path
 from eip_arbiter_cli.options import Context, global_options_and_context
 from eip_arbiter_cli.output import Json
@@ -56,15 +56,6 @@ _watch_option = click.option("--watch", is_flag=True, help="Refresh every two se
 _until_option = click.option(
     "--until", help="End time, such as 2026-11-22T23:00:00Z. Use instead of a duration."
 )
-_move_options = options.combine(
-    options.cluster_argument,
-    click.option("--to", "target", help="Target node. Optional in a two-node cluster."),
-    options.resource_option,
-    click.option("--dry-run", is_flag=True, help="Show what would happen, and change nothing."),
-    options.yes_option,
-    options.reason_option,
-    global_options_and_context,
-)
 _failover_options = options.combine(
     click.option(
         "--timeout",
@@ -76,7 +67,13 @@ _failover_options = options.combine(
     click.option(
         "--force", is_flag=True, help="Clear the target's failures, manual bans and standby mode."
     ),
-    _move_options,
+    options.cluster_argument,
+    click.option("--to", "target", help="Target node. Optional in a two-node cluster."),
+    options.resource_option,
+    click.option("--dry-run", is_flag=True, help="Show what would happen, and change nothing."),
+    options.yes_option,
+    options.reason_option,
+    global_options_and_context,
 )
 
 
@@ -274,22 +271,6 @@ def failover(context: Context, /, **arguments: Any) -> ExitCode:
       eip-arbiter failover web --to n2
     """
     return run_failover(context, "failover", arguments)
-
-
-@cli.command()
-@click.option("--force", is_flag=True, help="Allow a target that automatic failover would skip.")
-@_move_options
-def move_ip(context: Context, /, **arguments: Any) -> ExitCode:
-    """Move only the floating IP, for a service outside Pacemaker.
-
-    \b
-    Example:
-      eip-arbiter move-ip web --to n2
-    """
-    request, _, _ = confirm_move(context, "move-ip", arguments)
-    response = context.control_plane.send("move-ip", **request)
-    context.print_result(response)
-    return EXIT_CODES[response["outcome"]]
 
 
 @cli.command()

@@ -33,7 +33,7 @@ _MAX_POLL_FAILURES = 10
 """How many failed polls of a failover request are tolerated before the command gives up."""
 _NO_PROGRESS_PRINTED = object()
 """A sentinel that differs from every `progress` value in a response, including None."""
-EXIT_CODES = {"moved": ExitCode.OK, "ended": ExitCode.PROBLEMS, "accepted": ExitCode.TIMEOUT}
+_EXIT_CODES = {"moved": ExitCode.OK, "ended": ExitCode.PROBLEMS, "accepted": ExitCode.TIMEOUT}
 """The exit code for each outcome of a move. "ended" means failed, and "accepted" means pending."""
 
 
@@ -45,7 +45,7 @@ def run_failover(context: Context, action: str, arguments: Json) -> ExitCode:
         action: "switchover" or "failover".
         arguments: The command's parsed arguments and options, by name.
     """
-    request, was_healthy, probe = confirm_move(context, action, arguments)
+    request, was_healthy, probe = _confirm_move(context, action, arguments)
     started_at = time.monotonic()
     timeout = arguments["timeout"] if arguments["wait"] else 0
     if probe:
@@ -75,7 +75,7 @@ def run_failover(context: Context, action: str, arguments: Json) -> ExitCode:
                 return ExitCode.PROBLEMS
     if probe and not response["probe"]["reachable"]:
         return ExitCode.PROBLEMS
-    return EXIT_CODES[response["outcome"]]
+    return _EXIT_CODES[response["outcome"]]
 
 
 def _submit_and_wait(context: Context, action: str, request: Json, timeout: float) -> Json:
@@ -170,7 +170,7 @@ def _wait_until_healthy(control_plane: ControlPlane, cluster: str, deadline: flo
     return addresses
 
 
-def confirm_move(
+def _confirm_move(
     context: Context, action: str, arguments: Json
 ) -> tuple[dict[str, Any], bool, Probe | None]:
     """Show what a move would do and ask for confirmation. With --dry-run, exit instead of asking.
@@ -197,8 +197,8 @@ def confirm_move(
         "resource": address["resource"],
         "target": arguments["target"] or _select_target(cluster_status, address),
         # Name the current active node, so that the arbiter refuses the failover if the address
-        # moves before the request arrives. `move-ip` does not send this field.
-        "active_node": None if action == "move-ip" else address["active_node"],
+        # moves before the request arrives.
+        "active_node": address["active_node"],
     }
     preview, warning = _preview_move(context, action, request, force=arguments["force"])
     probe = Probe(address["address"], port) if (port := arguments.get("probe")) else None

@@ -13,7 +13,7 @@ from tests.support.fake_region import JSON, OF_CLUSTER, UNTAGGED_INSTANCE, Regio
 ACTIONS = st.sampled_from(
     [
         *("status", "failover", "switchover", "cancel", "pause", "resume"),
-        *("move-ip", "history", "doctor", "silence", "reboot", "", None, 7),
+        *("history", "doctor", "silence", "reboot", "", None, 7),
     ]
 )
 
@@ -96,7 +96,7 @@ def test_request_never_raises_or_changes_another_cluster(payloads: list[Any]) ->
             assert len(response["message"]) <= MAX_MESSAGE_LENGTH, payload
             assert after == before, payload
             assert len(region.ec2.asked) == call_count
-        elif payload["action"] in ("failover", "switchover", "move-ip"):
+        elif payload["action"] in ("failover", "switchover"):
             # An accepted request has only known fields of the expected types.
             assert all(
                 type(value) is REQUEST_FIELD_TYPES.get(name) for name, value in payload.items()

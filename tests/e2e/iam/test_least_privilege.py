@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
@@ -117,10 +118,14 @@ def run_all_operations(aws: AwsEmulator, cluster: Cluster) -> None:
         ]
     cluster.send(cluster.keeps_claiming("n2", lost=()))
     cluster.send(cluster.completes("n2"))
-    # Stop the resource on n2, move the address manually, and start the resource on n1.
+    # Move the resource to n1 while EC2 throttles, so that the API function finishes the move.
     cluster.send(cluster.report("n2", cause="release"))
-    assert cluster.call_api("move-ip", target="n1")["outcome"] == "moved"
-    cluster.send(cluster.claims("n1", lost=()))
+    throttling = aws.faults.set("throttle", principal="Arbitration", operation="AssociateAddress")
+    cluster.send(cluster.keeps_claiming("n1", lost=()))
+    throttling.clear()
+    time.sleep(max(0.0, cluster.address.deadline_ms / 1000 - time.time()))
+    assert cluster.call_api("failover", target="n1", request_id="ops-2")["outcome"] == "accepted"
+    assert cluster.world.holder() == "n1"
     aws.set_instance_state(cluster.instance("n2"), "stopped")
     cluster.invocations.wait(lambda event: event.get("source") == "aws.ec2", count=2)
 

@@ -158,15 +158,21 @@ def test_reader_cannot_change_anything_via_any_function(aws: AwsEmulator, cluste
 def test_function_role_prevents_changes_even_without_the_check_in_the_code(
     aws: AwsEmulator, cluster: Cluster, allowed: Permissions
 ) -> None:
-    cluster.send(cluster.report("n1", cause="release"))
+    cluster.send(cluster.stands_by("n2", next_report_within_ms=30_000))
     allowed["Api"] = allowed["ReadOnlyApi"]
-    move = {"action": "move-ip", "cluster": cluster.id, "target": "n2", "force": True}
+    move = {
+        "action": "failover",
+        "cluster": cluster.id,
+        "target": "n2",
+        "force": True,
+        "wait_seconds": 0,
+    }
     before = take_snapshot(aws)
     for change in (move, *list_changes(cluster)):
         aws.invoke("Api", change)
     assert take_snapshot(aws) == before
     del allowed["Api"]
-    assert aws.invoke("Api", move).result["outcome"] == "moved"
+    assert aws.invoke("Api", move).result["outcome"] == "accepted"
 
 
 @pytest.mark.usefixtures("allowed")
@@ -188,7 +194,6 @@ def test_cli_shows_clusters_and_denies_changes(
             for name in (
                 "switchover --to n2",
                 "failover --to n2",
-                "move-ip --to n2",
                 "pause",
                 "resume",
                 "leave",

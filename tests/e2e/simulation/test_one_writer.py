@@ -2,10 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
-import pytest
-
 from tests.e2e.simulation.test_unfinished_moves import (
     WEB,
     get_address,
@@ -13,7 +9,6 @@ from tests.e2e.simulation.test_unfinished_moves import (
     measure_misplaced_seconds,
     move_web_to,
 )
-from tests.simulation.invariants import evidence
 from tests.simulation.model.node import Node
 from tests.simulation.scripted_run import ScriptedRun
 from tests.support.agent.records import with_fields
@@ -22,15 +17,6 @@ from tests.support.agent.records import with_fields
 def report_as_followed(node: Node, *resources: str) -> None:
     view = node.pacemaker_view
     node.pacemaker_view = lambda: with_fields(view(), resources__externally_managed=resources)
-
-
-def assert_request_moves_ip(sim: ScriptedRun, target: Node, **payload: Any) -> None:
-    sim.world._request_move(sim.cluster, target, WEB, payload, 0.0)  # noqa: SLF001
-    sim.advance(30)
-    address = get_address(sim, WEB)
-    location = sim.ec2.locate(address.allocation_id)
-    assert location is not None
-    assert (address.holder, location.interface_id) == (target.instance_id, target.interface_id)
 
 
 def test_no_late_call_undoes_a_failback_by_the_other_agent(seed: int) -> None:
@@ -48,23 +34,13 @@ def test_forced_failover_moves_the_ip_in_a_split_brain(seed: int) -> None:
     sim.partition_active()
     sim.advance(40)
     for target in (sim.others[0], sim.active):
-        assert_request_moves_ip(sim, target, action="failover", force=True)
-
-
-def test_manual_move_works_while_the_resource_is_disabled(
-    seed: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    # `move-ip` is the only grant that needs no claim (I3). All other grants are still checked.
-    check = evidence.check_grant_has_fresh_claim
-    monkeypatch.setattr(
-        evidence,
-        check.__name__,
-        lambda observer, after: None if after.rule == "move-ip" else check(observer, after),
-    )
-    sim = make_migrating_cluster(seed)
-    sim.cluster.pacemaker.disable(WEB)
-    sim.advance(30)
-    assert_request_moves_ip(sim, sim.others[0], action="move-ip")
+        payload = {"action": "failover", "force": True}
+        sim.world._request_move(sim.cluster, target, WEB, payload, 0.0)  # noqa: SLF001
+        sim.advance(30)
+        address = get_address(sim, WEB)
+        location = sim.ec2.locate(address.allocation_id)
+        assert location is not None
+        assert (address.holder, location.interface_id) == (target.instance_id, target.interface_id)
 
 
 def test_own_start_moves_the_ip_although_the_report_still_names_the_other_agent(seed: int) -> None:

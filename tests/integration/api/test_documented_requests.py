@@ -37,9 +37,7 @@ def test_documented_responses_match_the_actual_responses(cluster: Cluster) -> No
             request["cluster"] = cluster.id
         if expected["outcome"] == "moved":  # Simulate that Pacemaker moved the service.
             cluster.send(cluster.stands_by(str(cluster.holder)))
-            for report in (
-                (cluster.keeps_claiming, cluster.completes) if action != "move-ip" else ()
-            ):
+            for report in (cluster.keeps_claiming, cluster.completes):
                 cluster.send(report("n2", lost=()))
         response = cluster.aws.invoke("Api", request).result
         if response["outcome"] == "unknown":  # The table can time out on a busy machine, so retry.

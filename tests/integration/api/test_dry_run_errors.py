@@ -46,13 +46,13 @@ def test_only_a_forced_failover_proceeds_after_an_inconclusive_dry_run(
     assert local.request_failover(cluster, force=True)["outcome"] == "accepted"
 
 
-def test_forced_move_proceeds_after_one_throttled_dry_run(
+def test_forced_failover_moves_the_ip_after_one_throttled_dry_run(
     aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     local.deliver(cluster.stands_by("n1"))
     fail_dry_runs(aws, INCONCLUSIVE["throttled"], times=1)
-    local.call_api({"action": "move-ip", "cluster": cluster.id, "target": "n2", "force": True})
+    local.switch_over(cluster, force=True)
     assert cluster.world.holder() == "n2"
 
 

@@ -1,4 +1,4 @@
-"""Tests for the sample payloads, failover requests and their IDs, `cancel` and `move-ip`."""
+"""Tests for the sample payloads, failover requests and their IDs, and `cancel`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tools.lab.emulator.cloud import AwsEmulator
 
 SAMPLES = sorted((ROOT / "events" / "invoke").glob("*.json"))
 ACTIONS = (
-    "cancel, doctor, failover, history, leave, list, move-ip, pause, "
+    "cancel, doctor, failover, history, leave, list, pause, "
     "remove-node, resume, silence, status, switchover"
 )
 
@@ -128,17 +128,16 @@ def test_forced_failover_is_refused_when_the_target_was_lost_and_has_not_reporte
         local.request_failover(web, force=True)
 
 
-@pytest.mark.parametrize("action", ["failover", "move-ip"])
-def test_nothing_changes_on_a_dry_run_or_when_ec2_refuses(web: Cluster, action: str) -> None:
+def test_nothing_changes_on_a_dry_run_or_when_ec2_refuses(web: Cluster) -> None:
     web.send(web.stands_by("n1"))
     web.send(web.stands_by("n2"))
     before = web.table()
-    assert web.call_api(action, target="n2", dry_run=True)["outcome"] == "would-move"
+    assert web.call_api("failover", target="n2", dry_run=True)["outcome"] == "would-move"
     web.aws.faults.set(
         "error", operation="AssociateAddress", code="UnauthorizedOperation", status=403
     )
     assert "to n2: UnauthorizedOperation" in assert_refused(
-        web.call_api(action, target="n2", force=True)
+        web.call_api("failover", target="n2", force=True)
     )
     assert (web.table(), web.world.holder()) == (before, "n1")
 
@@ -254,43 +253,6 @@ class TestResourceGroup:
             local.deliver(group.completes("n2", resources=build_group_states(*states)))
         assert self.list_pending_ids(group) == []
         assert {a.holder for a in group.snapshot.addresses.values()} == {group.instance("n2")}
-
-    def test_move_ip_moves_all_addresses_of_the_group(
-        self, group: Cluster, local: LocalArbiter
-    ) -> None:
-        local.deliver(group.report("n1", resources=build_group_states("stopped", "stopped")))
-        assert move_ip(group, local)["message"].count("is on n2") == 2
-
-
-def move_ip(cluster: Cluster, local: LocalArbiter, **fields: Any) -> dict[str, Any]:
-    return local.call_api({"action": "move-ip", "cluster": cluster.id, "target": "n2", **fields})
-
-
-class TestMoveIp:
-    def test_move_ip_writes_one_history_entry_and_does_not_pin_the_address(
-        self, web: Cluster, local: LocalArbiter
-    ) -> None:
-        local.wait(60)  # `move-ip` does not require recent reports.
-        assert (move_ip(web, local, by="alice")["outcome"], web.world.holder()) == ("moved", "n2")
-        _, entry = (entry["message"]["S"] for entry in web.history())
-        assert entry == f"move-ip: n2 gets {web.public_ip} (eip): moved manually (by alice)"
-        local.deliver(web.stands_by("n2"))
-        assert web.world.holder() == "n2"
-        local.deliver(web.claims("n1", lost=()))
-        assert web.world.holder() == "n1"
-
-    def test_move_ip_is_refused_during_a_claim_a_move_or_a_pending_request(
-        self, web: Cluster, local: LocalArbiter
-    ) -> None:
-        with pytest.raises(RefusedError, match="n1 runs the service and would take"):
-            move_ip(web, local, force=True)
-        local.deliver(web.stands_by("n1"))
-        local.run_and_crash(3, lambda: move_ip(web, local))
-        with pytest.raises(RefusedError, match="is being moved"):
-            move_ip(web, local, force=True)
-        local.request_failover(web)
-        with pytest.raises(RefusedError, match="failover request ops-1 is pending"):
-            move_ip(web, local, force=True)
 
 
 @pytest.mark.parametrize("action", ["switchover", "failover"])

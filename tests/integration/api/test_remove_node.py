@@ -66,7 +66,7 @@ class TestRemoveNode:
         self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
-        with pytest.raises(RefusedError, match=r"n1 has .* \(eip\): use `failover` or `move-ip`"):
+        with pytest.raises(RefusedError, match=r"n1 has .* \(eip\): use `switchover` or"):
             remove_node(local, cluster, "n1")
         request = {
             "action": "switchover",
@@ -96,10 +96,9 @@ class TestDuplicateNodeName:
         "request_",
         [
             {"action": "failover", "target": "n2"},
-            {"action": "move-ip", "target": "n2"},
             {"action": "remove-node", "node": "n2"},
         ],
-        ids=["failover", "move-ip", "remove-node"],
+        ids=["failover", "remove-node"],
     )
     def test_action_on_the_name_is_refused_with_both_instance_ids(
         self, cluster: Cluster, local: LocalArbiter, request_: dict[str, str]

@@ -17,7 +17,7 @@ from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
 
 ACTIONS = (
-    "cancel, doctor, failover, history, leave, list, move-ip, pause, "
+    "cancel, doctor, failover, history, leave, list, pause, "
     "remove-node, resume, silence, status, switchover"
 )
 NAME_FORMAT = "at most 64 letters, digits, dots, dashes and underscores"
@@ -65,7 +65,6 @@ def test_misspelled_dry_run_field_is_refused_and_moves_nothing(
         ("cancel", {}, "by, cluster, reason, request, resource"),
         ("remove-node", {"node": "n2"}, "by, cluster, node, reason"),
         ("leave", {}, "by, cluster, dry_run, gone, reason"),
-        ("move-ip", {"target": "n2"}, "by, cluster, dry_run, force, reason, resource, target"),
     ],
 )
 def test_action_refuses_unknown_fields(

@@ -221,6 +221,14 @@ class InterceptingProvider:
         return getattr(self._local.arbiter.providers[ELASTIC_IP], name)
 
 
+def move_back_to_n1(local: LocalArbiter, cluster: Cluster) -> None:
+    """Let n2 give up during its move, and let n1 claim the IP after the deadline of that move."""
+    local.deliver(cluster.stands_by("n2"))
+    local.wait(local.arbiter.policy.move_timeout_ms / 1000)
+    local.deliver(cluster.claims("n1", lost=()))
+    assert (cluster.holder, cluster.address.phase) == ("n1", Phase.SETTLED)
+
+
 @pytest.mark.parametrize("is_superseded", [False, True])
 def test_denial_is_stored_after_a_write_conflict_unless_the_move_was_superseded(
     cluster: Cluster,
@@ -233,8 +241,7 @@ def test_denial_is_stored_after_a_write_conflict_unless_the_move_was_superseded(
 
     def change_state_and_deny_move() -> None:
         if is_superseded:
-            local.wait(local.arbiter.policy.move_timeout_ms / 1000)
-            local.call_api({"action": "move-ip", "cluster": cluster.id, "target": "n1"})
+            move_back_to_n1(local, cluster)
         else:
             local.request_failover(cluster, "n2")
         inject_associate_fault("error", code="UnauthorizedOperation", status=403)
@@ -247,35 +254,23 @@ def test_denial_is_stored_after_a_write_conflict_unless_the_move_was_superseded(
     assert (cluster.holder, address.term, address.denied_term) == expected
 
 
-class TestRequestBetweenGrantAndConfirmation:
-    def fail_over_with_command(
-        self, local: LocalArbiter, cluster: Cluster, action: str, target: str
-    ) -> dict[str, Any]:
-        """Fail over from n1 to n2, and run an operator command for `target` during the move.
-
-        Another node can get the address only after the deadline of the move has passed.
-        """
-        responses = []
-        request = {"action": action, "cluster": cluster.id, "target": target}
+class TestChangeBetweenGrantAndConfirmation:
+    def fail_over(
+        self, local: LocalArbiter, cluster: Cluster, *, during_move: Callable[[], object]
+    ) -> None:
+        """Fail over from n1 to n2, and call `during_move` before the move is confirmed."""
         local.settle_on_n1(cluster)
         claim = local.time_out_n1(cluster)
-
-        def run_command() -> None:
-            local.wait(local.arbiter.policy.move_timeout_ms / 1000 if target != "n2" else 0)
-            responses.append(local.call_api(request))
-
-        interceptor = InterceptingProvider(local, run_command)
-        arbiter = replace(local.arbiter, providers={ELASTIC_IP: interceptor})
-        arbiter.on_report(claim, local.now_ms)
-        (response,) = responses
-        return response
+        interceptor = InterceptingProvider(local, during_move)
+        replace(local.arbiter, providers={ELASTIC_IP: interceptor}).on_report(claim, local.now_ms)
 
     def test_request_for_the_same_node_survives_the_confirmation(
         self, cluster: Cluster, local: LocalArbiter
     ) -> None:
-        assert (
-            self.fail_over_with_command(local, cluster, "failover", "n2")["outcome"] == "accepted"
-        )
+        def request_n2() -> None:
+            assert local.request_failover(cluster, "n2")["outcome"] == "accepted"
+
+        self.fail_over(local, cluster, during_move=request_n2)
         address = cluster.address
         assert (address.phase, address.term) == (Phase.SETTLED, 2)
         assert address.request is not None
@@ -286,7 +281,7 @@ class TestRequestBetweenGrantAndConfirmation:
     def test_move_to_another_node_is_not_undone_by_the_older_confirmation(
         self, cluster: Cluster, local: LocalArbiter
     ) -> None:
-        assert self.fail_over_with_command(local, cluster, "move-ip", "n1")["outcome"] == "moved"
+        self.fail_over(local, cluster, during_move=lambda: move_back_to_n1(local, cluster))
         assert "Move superseded" in str(local.telemetry)
         address = cluster.address
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
@@ -327,13 +322,11 @@ class TestLateCallAfterNewerMove:
         self, local: LocalArbiter, cluster: Cluster, *, then: Callable[[], object]
     ) -> None:
         """Fail over from n1 to n2, and move the IP back to n1 while the EC2 call is delayed."""
-        request = {"action": "move-ip", "cluster": cluster.id, "target": "n1"}
         local.settle_on_n1(cluster)
         claim = local.time_out_n1(cluster)
 
         def move_back() -> None:
-            local.wait(local.arbiter.policy.move_timeout_ms / 1000)
-            assert local.call_api(request)["outcome"] == "moved"
+            move_back_to_n1(local, cluster)
             then()
 
         slow = InterceptingProvider(local, move_back, slow=True)
@@ -377,31 +370,31 @@ class TestLateCallDuringNewerMove:
     def test_newer_move_is_repeated_by_its_own_invocation_only(
         self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
     ) -> None:
-        """A failover's slow call for n2 takes effect after an operator moved the IP back to n1.
+        """A failover's slow call for n2 takes effect after the IP was moved back to n1.
 
-        If both invocations called EC2 under the operator's term, the later call could take effect
+        If both invocations called EC2 under the newer term, the later call could take effect
         after a subsequent term has settled.
         """
         local.settle_on_n1(cluster)
         claim = local.time_out_n1(cluster)
         called, late_call_done = threading.Event(), threading.Event()
-        request = {"action": "move-ip", "cluster": cluster.id, "target": "n1"}
-        responses: list[dict[str, Any]] = []
+        states: list[ClusterState] = []
 
         def wait_for_late_call() -> None:
             called.set()
             assert late_call_done.wait(30)
 
-        api_arbiter = replace(
-            local.arbiter, providers={ELASTIC_IP: InterceptingProvider(local, wait_for_late_call)}
-        )
-        api_thread = threading.Thread(
-            target=lambda: responses.append(local.dispatch(request, arbiter=api_arbiter))
-        )
+        def claim_on_n1() -> None:
+            provider = InterceptingProvider(local, wait_for_late_call)
+            arbiter = replace(local.arbiter, providers={ELASTIC_IP: provider})
+            states.append(arbiter.on_report(cluster.claims("n1", lost=()), local.now_ms))
+
+        newer_move = threading.Thread(target=claim_on_n1)
 
         def start_newer_move() -> None:
+            local.deliver(cluster.stands_by("n2"))
             local.wait(local.arbiter.policy.move_timeout_ms / 1000 + 0.1)
-            api_thread.start()
+            newer_move.start()
             assert called.wait(30)
             local.wait(0.5)
 
@@ -412,10 +405,10 @@ class TestLateCallDuringNewerMove:
         )
         assert cluster.world.holder() == "n2", "The late call must have moved the address to n2"
         assert (cluster.address.term, cluster.address.phase) == (3, Phase.MOVING)
-        assert len(cluster.moves(since)) == 2, "Expected only the late call and the operator's call"
+        assert len(cluster.moves(since)) == 2, "Expected only the late call and the newer call"
         late_call_done.set()
-        api_thread.join(30)
-        assert [response["outcome"] for response in responses] == ["moved"]
+        newer_move.join(30)
+        assert [state.addresses["eip"].phase for state in states] == [Phase.SETTLED]
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
         assert (cluster.address.term, cluster.address.phase) == (3, Phase.SETTLED)
         message = cluster.history("update")[-1]["message"]["S"]

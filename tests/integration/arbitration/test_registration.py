@@ -106,11 +106,9 @@ class TestNodeWithItsOwnElasticIp:
         own = self.associate_own_ip(aws, cluster)
         local.deliver(cluster.stands_by("n2", incarnation=2))
         local.deliver(cluster.stands_by("n1"))
-        for action in ("move-ip", "failover"):
-            request = {"action": action, "cluster": cluster.id, "target": "n2", "dry_run": True}
-            with pytest.raises(RefusedError, match=f"lose its own Elastic IP {own}; use `force`"):
-                local.call_api(request)
-            assert local.call_api({**request, "force": True})["outcome"] == "would-move"
+        with pytest.raises(RefusedError, match=f"lose its own Elastic IP {own}; use `force`"):
+            local.request_failover(cluster, dry_run=True)
+        assert local.request_failover(cluster, dry_run=True, force=True)["outcome"] == "would-move"
 
     def test_is_a_valid_target_when_the_ip_is_on_another_private_ip(
         self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter

@@ -90,16 +90,6 @@ def missing_ip_cluster(
 MISSING_IP_MESSAGE = r"does not have the private IP 10\.0\.1\.\d+"
 
 
-def test_forced_move_is_refused_when_the_target_lacks_the_private_ip(
-    missing_ip_cluster: Cluster, local: LocalArbiter
-) -> None:
-    local.deliver(missing_ip_cluster.stands_by("n1"))
-    with pytest.raises(RefusedError, match=MISSING_IP_MESSAGE):
-        local.call_api(
-            {"action": "move-ip", "cluster": missing_ip_cluster.id, "target": "n2", "force": True}
-        )
-
-
 def test_switchover_requires_force_when_the_target_lacks_the_private_ip(
     missing_ip_cluster: Cluster, local: LocalArbiter
 ) -> None:

@@ -99,19 +99,6 @@ def test_move_is_not_resumed_from_a_state_read_before_the_target_stopped(
     assert throttled_cluster.world.holder() == "n1"
 
 
-def test_manual_move_does_not_wait(
-    cluster: Cluster, local: LocalArbiter, inject_associate_fault: Callable[..., Fault]
-) -> None:
-    local.settle_on_n1(cluster)
-    local.wait(60)
-    throttling = inject_associate_fault("throttle")
-    local.call_api({"action": "move-ip", "cluster": cluster.id, "target": "n2", "force": True})
-    throttling.clear()
-    assert (cluster.address.phase, cluster.world.holder()) == (Phase.MOVING, "n1")
-    local.deliver(cluster.stands_by("n2"), after_seconds=10)
-    assert cluster.world.holder() == "n2"
-
-
 @pytest.mark.parametrize("action", ["status", "doctor"])
 def test_waiting_move_is_not_shown_as_an_ec2_failure_or_an_outage(
     throttled_cluster: Cluster, local: LocalArbiter, action: str

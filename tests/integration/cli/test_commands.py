@@ -249,12 +249,10 @@ class TestActions:
         assert forced[1].startswith(f"{web.id} is at risk: n2 cannot take over.")
         assert "Forced despite this check: n2 cannot run eip: Pacemaker reports “a ban”." in forced
 
-    def test_move_ip_moves_the_address_and_records_author_and_reason(
-        self, run: Run, web: Cluster
-    ) -> None:
-        web.send(web.stands_by("n1"))
-        result = run("move-ip", web.id, "--to", "n2", "--yes", "-m", "n1 is on fire", "--json")
-        assert (result.status, result.response["outcome"], web.holder) == (0, "moved", "n2")
+    def test_failover_records_author_and_reason(self, run: Run, web: Cluster) -> None:
+        options = "--to", "n2", "--yes", "--no-wait", "-m", "n1 is on fire", "--json"
+        result = run("failover", web.id, *options)
+        assert (result.status, result.response["outcome"]) == (0, "accepted")
         history = run("history", web.id).out
         assert "n1 is on fire" in history
         assert "@" in history

@@ -106,14 +106,15 @@ def test_move_sends_an_email_whose_command_shows_the_reason(
 ) -> None:
     cluster = channels.cluster
     cluster.settle_on_n1()
-    # The deployed function would also send DOWN if it handled this report after the grace period.
-    cluster.local.deliver(cluster.stands_by("n1"), 0)
-    cluster.call_api("move-ip", target="n2", by="<!here>", reason="see https://evil.example")
+    audit = {"by": "<!here>", "reason": "see https://evil.example"}
+    cluster.call_api("failover", target="n2", request_id="ops-1", **audit)
+    cluster.send(cluster.keeps_claiming("n2", lost=()))
     # If the emulator takes more than a second to respond, botocore publishes the same email again.
     (email,) = set(channels.mailbox.receive())
     assert email.subject == f"{cluster.id}: {cluster.public_ip} moved from n1 to n2."
-    assert "moved manually (by (!here): “see https[:]//evil[.]example”)" in email.text
-    assert "moved manually" in run(*email.commands[0].split()[1:]).out
+    assert "an operator requested it (request ops-1)" in email.text
+    history = " ".join(run(*email.commands[0].split()[1:]).out.split())
+    assert "(by (!here): “see https[:]//evil[.]example”)" in history
     moved, *retries = [each for each in channels.events if each["detail-type"] == "Address Moved"]
     assert all(each["detail"] == moved["detail"] for each in retries)
     assert (len(render_payloads("chat", moved)), render_payloads("pager", moved)) == (1, [])

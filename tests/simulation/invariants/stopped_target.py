@@ -3,7 +3,7 @@
 No EC2 call by the arbiter moves an IP from a node that is serving to a node that had reported
 "stopped" before the call was decided. A call is decided by the commit that starts or resumes its
 move. The first node must be serving both then and when the call takes effect, because the arbiter
-cannot withdraw a call. Manual moves are exempt: they are for services outside Pacemaker.
+cannot withdraw a call.
 
 The arbiter cannot know about a start that happens just after the node reported "stopped". The
 allowance `UNREPORTED_START` covers that race.
@@ -23,8 +23,6 @@ from tools.lab.limits import Allowance
 if TYPE_CHECKING:
     from tests.simulation.invariants.observer import Observer
     from tests.simulation.model.node import Node
-
-MANUAL_MOVE = "move-ip"
 
 
 @dataclass(frozen=True)
@@ -60,7 +58,7 @@ def record_decision(observer: Observer, old: Address, after: Address) -> None:
         and resource.state == "stopped"
     }
     protected: tuple[Node, ...] = ()
-    if target.key in reported_stopped_at and after.rule != MANUAL_MOVE:
+    if target.key in reported_stopped_at:
         protected = tuple(node for node in nodes if queries.is_running(node, after.resource))
     decisions = observer.call_decisions.setdefault((after.allocation_id, after.term), [])
     decisions.append(CallDecision(observer.now, after.resource, protected, reported_stopped_at))

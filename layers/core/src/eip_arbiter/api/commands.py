@@ -211,7 +211,7 @@ def remove_node(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     for address in state.addresses.values():
         label = history.describe_address(address)
         if address.holder == node.instance_id:
-            hint = "use `failover` or `move-ip` to move it to another node first"
+            hint = "use `switchover` or `failover` to move it to another node first"
             raise RefusedError(f"{node.name} has {label}: {hint}")
         if (request := address.request) and request.target == node.instance_id:
             raise RefusedError(f"failover request {request.id} is moving {label} to {node.name}")

@@ -1,4 +1,4 @@
-"""The API actions that move a floating IP: `failover`, `switchover`, `cancel` and `move-ip`.
+"""The API actions that move a floating IP: `failover`, `switchover` and `cancel`.
 
 As in Patroni, a `switchover` requires a healthy active node, and a `failover` does not. Once
 accepted, both work the same way. A request that cannot succeed is refused before any service stops.
@@ -34,7 +34,6 @@ from eip_contract.fencing import FENCED
 from eip_contract.report import ReasonCode
 
 from eip_arbiter.api.requests import (
-    ConflictError,
     Dependencies,
     Payload,
     RefusalCode,
@@ -49,13 +48,10 @@ from eip_arbiter.arbitration.history import describe_address, describe_placement
 from eip_arbiter.decision import liveness, rules
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import (
-    MANUAL_RULE,
     ClusterState,
     FailoverRequest,
-    Grant,
     HistoryFacts,
     Node,
-    Phase,
     RequestOutcome,
     fingerprint_prefix,
 )
@@ -102,7 +98,7 @@ _CHANGE_BY_REASON: dict[ReasonCode | None, str] = {
 
 @dataclass(frozen=True)
 class _Move:
-    """The validated parameters of a `failover` or `move-ip` action.
+    """The validated parameters of a `failover` or `switchover` action.
 
     Attributes:
         context: The floating IP to move, and the cluster's state when the request arrived.
@@ -123,7 +119,7 @@ class _Move:
 
     @classmethod
     def from_payload(cls, arbiter: Arbiter, payload: Payload) -> _Move:
-        """Read the fields that both actions share, validate the request and load the cluster."""
+        """Read the fields that describe the move, validate the request and load the cluster."""
         target_name = payload.read_name("target", "the node to move the address to")
         force, dry_run = payload.read_bool("force"), payload.read_bool("dry_run")
         audit_suffix = payload.read_audit_suffix()
@@ -148,10 +144,6 @@ class _Move:
     def build_response(self, outcome: str, message: str) -> dict[str, Any]:
         """Return an API response that includes the target node's name."""
         return {"outcome": outcome, "to": self.target.name, "message": message}
-
-    def build_dry_run_response(self, plan: str) -> dict[str, Any]:
-        """Return the response to a successful dry run. `plan` describes what would happen."""
-        return {**self.build_response("would-move", f"{plan}; nothing was done"), "plan": plan}
 
 
 def request_failover(deps: Dependencies, payload: Payload) -> dict[str, Any]:
@@ -223,7 +215,8 @@ def request_failover(deps: Dependencies, payload: Payload) -> dict[str, Any]:
             risks = list_move_warnings(context)
             risks += [] if move.target is context.holder else list_power_off_warnings(context)
             warnings = [warning._asdict() for warning in risks]
-            return {**move.build_dry_run_response(plan), "warnings": warnings}
+            response = move.build_response("would-move", f"{plan}; nothing was done")
+            return {**response, "plan": plan, "warnings": warnings}
         try:
             new_state = _save_request(deps.arbiter, payload.action, move, request)
         except StoreError as error:
@@ -293,57 +286,6 @@ def cancel(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     return {"outcome": "canceled", "request": pending.id, "message": message}
 
 
-def move_ip(deps: Dependencies, payload: Payload) -> dict[str, Any]:
-    """Move a floating IP and the rest of its group to a node without involving Pacemaker.
-
-    This action is for a service that was started outside Pacemaker. The arbiter's rules still apply
-    afterward, so a later claim by another node can move the IP again.
-
-    Request fields:
-        target: The name or instance ID of the node to move to. Required.
-        force: If true, allow a target that automatic failover would skip.
-        dry_run: If true, only check whether the move would be accepted.
-
-    Returns:
-        `outcome`, `message` and `to` (the target's name). The outcome is "moved" if EC2 confirmed
-        the move, and "accepted" if the move is saved but not complete. A successful dry run has the
-        outcome "would-move" and the additional field `plan`.
-
-    Raises:
-        RefusedError: The request is invalid, or the IP cannot be moved to the target now.
-    """
-    move = _Move.from_payload(deps.arbiter, payload)
-    state, target = move.context.state, move.target
-    for address in move.context.group:
-        _check_manual_move(move.context.for_address(address), move)
-    _check_ec2_dry_run(deps.arbiter, move)
-    if move.dry_run:
-        return move.build_dry_run_response(f"EC2 would move {move.description}")
-    resources = [address.resource for address in move.context.group]
-    for resource in resources:
-        address = find_address(state, resource)
-        label = describe_address(address)
-        # Moving the previous IP of the group took time. Meanwhile, another invocation might have
-        # started to move this IP, so repeat the checks on the latest state.
-        context = RuleContext(state, address, deps.arbiter.policy, deps.arbiter.clock())
-        _check_manual_move(context, move)
-        reason = f"moved manually{move.audit_suffix}"
-        # Use this IP's context for the history facts, so that they name this IP's active node.
-        facts = replace(replace(move, context=context).facts, reason=reason)
-        message = f"{target.name} gets {label}: {reason}"
-        # The empty tuple is the list of node reports that the grant depends on.
-        grant = Grant(MANUAL_RULE, message, (), target.instance_id, facts=facts)
-        state = deps.arbiter.commit(state, address, grant)
-        # `commit` returned the same state object that it was given, which signals a write conflict.
-        if state is context.state:
-            raise ConflictError(f"the state changed before {label} was moved; try again")
-    addresses = [find_address(state, resource) for resource in resources]
-    # An IP's phase becomes `SETTLED` when EC2 confirms the move.
-    is_done = all(ip.holder == target.instance_id and ip.phase is Phase.SETTLED for ip in addresses)
-    message = "; ".join(describe_placement(state, address) for address in addresses)
-    return move.build_response("moved" if is_done else "accepted", message)
-
-
 def _load_context(arbiter: Arbiter, payload: Payload) -> RuleContext:
     """Validate the request, and return the context of the IP that `cluster` and `resource` select.
 
@@ -398,8 +340,7 @@ def _check_failover(move: _Move, expected_holder: str) -> None:
     # First, check the conditions that even `force` cannot override.
     refusal = rules.target_refusal_reason(context, target, force=True)
     if reason := refusal or readiness.unreachable_reason(context, target):
-        hint = "if the service runs there without Pacemaker, use `move-ip` to move the address"
-        raise RefusedError(f"{target.name} {reason}, so it cannot take over; {hint}")
+        raise RefusedError(f"{target.name} {reason}, so it cannot take over")
     for ip_context in map(context.for_address, context.group):
         _check_configuration(ip_context, target)
     _check_fencing(context, target)
@@ -438,30 +379,6 @@ def _check_fencing(context: RuleContext, target: Node) -> None:
             f"Pacemaker would stop the service on {holder.name}, but cannot start it until it has "
             f"fenced {join_names(unclean)}; try again after fencing has succeeded"
         )
-
-
-def _check_manual_move(context: RuleContext, move: _Move) -> None:
-    """Check that `move-ip` can move one IP of the group, `context.address`, to the target.
-
-    Raises:
-        RefusedError: A check failed. The code is `FORCE_REQUIRED` if `force` overrides the check.
-    """
-    target, label = move.target, describe_address(context.address)
-    for node in context.state.verified_nodes.values():
-        if node is not target and context.is_claiming(node):
-            hint = "use `failover` instead"
-            raise RefusedError(f"{node.name} runs the service and would take {label} back; {hint}")
-    if pending := context.address.request:
-        hint = "`cancel` it first"
-        raise RefusedError(f"failover request {pending.id} is pending for {label}; {hint}")
-    if context.is_moving_before_deadline:
-        raise RefusedError(f"{label} is being moved; try again in a few seconds")
-    if problem := target.interface_problem(context.address.private_ip_index):
-        raise RefusedError(f"cannot move {label} to {target.name}, which {problem}")
-    ec2_state = liveness.shutdown_state(target)
-    reason = f"is {ec2_state} according to EC2" if ec2_state else context.unsuitable_reason(target)
-    if reason and not move.force:
-        raise RefusedError(f"{target.name} {reason}", RefusalCode.FORCE_REQUIRED, hint=FORCE_HINT)
 
 
 def _check_ec2_dry_run(arbiter: Arbiter, move: _Move) -> None:

@@ -52,7 +52,6 @@ ACTIONS = {
     "failover": Action(failover.request_failover),
     "switchover": Action(failover.request_failover),
     "cancel": Action(failover.cancel),
-    "move-ip": Action(failover.move_ip),
     "pause": Action(commands.pause),
     "resume": Action(commands.resume),
     "silence": Action(commands.silence),

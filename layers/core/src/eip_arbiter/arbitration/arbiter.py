@@ -610,7 +610,7 @@ class Arbiter:
                 return self.execute_move(latest, address.resource, reason, may_repair=False)
             context = RuleContext(latest, address, self.policy, self.clock())
             is_on_holder = actual and actual.interface_id == holder.interface_id
-            if is_on_holder or not context.may_move_to(holder, address.rule):
+            if is_on_holder or not context.may_move_to(holder):
                 return latest
             is_in_progress = address.phase is Phase.MOVING and self.clock() < address.deadline_ms
             next_step = "the current move will be repeated" if is_in_progress else "moving it back"

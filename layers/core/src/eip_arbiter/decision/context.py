@@ -30,7 +30,6 @@ from functools import cached_property
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.models import (
     EXCLUSIVE_QUORUM_MODES,
-    MANUAL_RULE,
     MAX_DRIFT_DOUBLINGS,
     REPORT_SLACK_MS,
     Address,
@@ -481,8 +480,8 @@ class RuleContext:
         """Return True if the IP has been granted and EC2 has not yet confirmed the move."""
         return self.address.phase is Phase.MOVING
 
-    def may_move_to(self, node: Node, rule: str) -> bool:
-        """Return True if the arbiter may call EC2 for a grant to `node` that `rule` has made.
+    def may_move_to(self, node: Node) -> bool:
+        """Return True if the arbiter may call EC2 for a grant to `node`.
 
         An IP must have one writer, because EC2 can apply the calls of two writers in either order.
         While another resource agent manages the IP, the arbiter therefore acts only for an operator
@@ -492,7 +491,7 @@ class RuleContext:
         resource = self.address.resource
         reported = node.report.resources.get(resource) if node.report else None
         is_own_start = reported and reported.state == "starting" and reported.claim is not None
-        is_requested = is_own_start or rule == MANUAL_RULE or self.request_for(node)
+        is_requested = is_own_start or self.request_for(node)
         return bool(is_requested) or not liveness.is_moved_externally(node, resource)
 
     @cached_property
@@ -547,10 +546,9 @@ class RuleContext:
           could not start the service by itself.
 
         A stopped target alone is no reason to wait, because the target might start the service and
-        be unable to report that. An operator's manual move never waits, because it is not based on
-        reports.
+        be unable to report that.
         """
-        if self.holder is None or not self.is_target_stopped or self.address.rule == MANUAL_RULE:
+        if self.holder is None or not self.is_target_stopped:
             return None
         target_reported_at_ms = self.holder.report.sent_at_ms if self.holder.report else 0
 

@@ -35,8 +35,6 @@ from eip_contract.vote import REFUSED, Ballot, Vote
 
 DRIFT_RULE = "R080"
 """The ID of the rule that repairs drift."""
-MANUAL_RULE = "move-ip"
-"""Used in place of a rule ID for an operator's manual move, the only grant without a claim."""
 ELASTIC_IP = "elastic-ip"
 """The `Address.kind` of an Elastic IP."""
 EXCLUSIVE_QUORUM_MODES = ("majority", "device")

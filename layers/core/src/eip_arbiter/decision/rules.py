@@ -169,7 +169,7 @@ def r031_resume(context: RuleContext) -> Decision | None:
     read_set = get_report_versions(context.state, [node.instance_id for node in nodes if node])
     blocking_node = context.move_blocked_by
     if blocking_node is None:
-        if context.holder and not context.may_move_to(context.holder, address.rule):
+        if context.holder and not context.may_move_to(context.holder):
             message, holder = f"{move} is left to another resource agent", context.holder
             return Resume("R031", message, read_set, assumed_interface_id=holder.interface_id)
         message = f"{move} did not finish and is being resumed"
@@ -273,7 +273,7 @@ def r080_drift(context: RuleContext) -> Decision | None:
     if holder is None or holder.report is None or not context.is_claiming(holder):
         return None
     # Do not undo a move by another resource agent, such as awseip.
-    is_own_ip = context.may_move_to(holder, "R080")
+    is_own_ip = context.may_move_to(holder)
     if not is_own_ip or (context.claimants and not context.has_holder_responded):
         return None
     if context.address.is_location_assumed:
@@ -364,7 +364,7 @@ def _build_grant(context: RuleContext, rule: str, node: Node, reason: str) -> Gr
     # arbiter was unavailable.
     if context.address.holder != node.instance_id and context.address.ip in (public_ips or ()):
         reason += "; its instance metadata already shows the IP"
-    assumed_id = "" if context.may_move_to(node, rule) else node.interface_id
+    assumed_id = "" if context.may_move_to(node) else node.interface_id
     reason += "; another resource agent moves the IP" if assumed_id else ""
     facts = HistoryFacts(
         node=node.name,

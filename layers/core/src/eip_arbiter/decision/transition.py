@@ -17,7 +17,6 @@ from eip_contract.reply import EC2_DENIED, UNUSABLE_INTERFACE
 from eip_arbiter.decision.models import (
     DRIFT_RULE,
     HOUR_MS,
-    MANUAL_RULE,
     Address,
     Change,
     FailoverRequest,
@@ -28,8 +27,8 @@ from eip_arbiter.decision.models import (
     Update,
 )
 
-OPERATOR_RULES = ("R020", MANUAL_RULE)
-"""The rules by which an operator moves an IP: a failover request (R020) and a manual move."""
+REQUEST_RULE = "R020"
+"""The ID of the rule that grants an IP to the target of an operator's failover request."""
 MAX_ENDED_REQUESTS = 5
 """How many ended failover requests an address remembers. Each adds 17 bytes to the stored item."""
 
@@ -44,8 +43,7 @@ def apply_change(address: Address, change: Change, policy: Policy, now_ms: int) 
     Raises:
         InvariantViolatedError: The change violates invariant I1 or I3. I1 requires that a grant
             increases the term by exactly one and that no other change affects the term. I3 requires
-            that only a grant changes the holder, and that every grant except a manual move is based
-            on a report.
+            that only a grant changes the holder, and that every grant is based on a report.
     """
     updated = _build_next_address(address, change, policy, now_ms)
     if not isinstance(change, Update) and (interface_id := change.assumed_interface_id):
@@ -62,7 +60,7 @@ def apply_change(address: Address, change: Change, policy: Policy, now_ms: int) 
     if updated.holder != address.holder and not is_grant:
         raise InvariantViolatedError(f"I3: the holder changed without a grant by {change.rule}")
     # `read_set` lists the reports that the change is based on.
-    if is_grant and not change.read_set and change.rule != MANUAL_RULE:
+    if is_grant and not change.read_set:
         raise InvariantViolatedError(f"I3: a grant without a claim by {change.rule}")
     return updated
 
@@ -89,7 +87,7 @@ def _build_next_address(address: Address, change: Change, policy: Policy, now_ms
         )
     # The change is a grant. It is an automatic failover if it takes the IP from another node and no
     # operator asked for it.
-    is_failover = address.holder not in (None, change.holder) and change.rule not in OPERATOR_RULES
+    is_failover = address.holder not in (None, change.holder) and change.rule != REQUEST_RULE
     is_within_hour = now_ms - address.granted_at_ms < HOUR_MS
     recent_failovers = address.consecutive_failovers if is_within_hour else 0
     return replace(
