@@ -5,7 +5,7 @@ PY := $(VENV)/bin/python
 REQUIREMENTS := tools/requirements
 PIP_INSTALL := -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes -r
 SHIPPED := layers/contract/src layers/core/src node_agent/src cli/src
-HANDLERS := $(wildcard functions/*/handler.py) examples/probe/function/handler.py
+HANDLERS := $(wildcard functions/*/handler.py)
 
 # The folder decides when a test runs. The fast tests need neither root nor Pacemaker.
 FAST_TESTS := tests/simulation tests/integration tests/unit
@@ -58,9 +58,7 @@ lint: $(VENV)/.dev ## Check formatting, style, types, imports and the templates
 	$(VENV)/bin/mypy --python-version 3.10 --cache-dir .mypy_cache/oldest cli/src
 	PYTHONPATH=$(subst $() ,:,$(SHIPPED)):. $(VENV)/bin/lint-imports
 	$(PY) -m tools.lab.emulator.translate template.yaml > $(VENV)/translated.json
-	$(PY) -m tools.lab.emulator.translate examples/probe/template.yaml --parameter Targets=192.0.2.1:80 \
-		--parameter AlertTopicArn=arn:aws:sns:eu-central-1:123456789012:alerts > $(VENV)/probe.json
-	$(VENV)/bin/cfn-lint --template $(VENV)/translated.json $(VENV)/probe.json examples/cluster/template.yaml \
+	$(VENV)/bin/cfn-lint --template $(VENV)/translated.json examples/cluster/template.yaml \
 		examples/shared-vpc/template.yaml examples/outage/template.yaml examples/kms-key/template.yaml \
 		examples/alerts/*.yaml
 

@@ -57,5 +57,5 @@ Resources:
 
 Outputs:
   KmsKeyArn:
-    Description: "Value for the parameter `KmsKeyArn` of the EIP Arbiter, Slack and probe stacks"
+    Description: "Value for the parameter `KmsKeyArn` of the EIP Arbiter and Slack stacks"
     Value: !GetAtt Key.Arn

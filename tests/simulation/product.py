@@ -85,7 +85,7 @@ from eip_arbiter.decision.models import (
 from eip_arbiter.decision.quorum_device import VoteDecision
 from eip_arbiter.decision.transition import InvariantViolatedError
 from eip_arbiter.health.checker import ClusterRecord
-from eip_arbiter.health.models import CheckResult, ProbeResult
+from eip_arbiter.health.models import CheckResult
 from eip_arbiter.ports import (
     ALREADY_ASSOCIATED,
     Association,

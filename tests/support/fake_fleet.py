@@ -10,7 +10,7 @@ from typing import Any
 from eip_arbiter.dashboard.pages import Dashboard
 from eip_arbiter.decision.models import FailoverRequest, HistoryEntry, HistoryFacts, Node
 from eip_arbiter.health.checker import ClusterRecord, HealthChecker
-from eip_arbiter.health.models import CheckResult, ProbeResult, Timeline
+from eip_arbiter.health.models import CheckResult, Timeline
 from eip_contract.report import ReasonCode
 from eip_contract.service import ServiceInstance, ServiceStatus
 
@@ -40,13 +40,11 @@ class FakeFleet:
     Attributes:
         reads: The record of each cluster, by cluster ID.
         lines: The history entries of each cluster, by cluster ID.
-        seen_outside: The results of the external probes.
         last_run_ms: The time of the reconciler's last run.
     """
 
     reads: Mapping[str, ClusterRecord]
     lines: Mapping[str, Sequence[HistoryEntry]] = field(default_factory=dict)
-    seen_outside: Mapping[str, ProbeResult] = field(default_factory=dict)
     last_run_ms: int = NOW
 
     def list_cluster_ids(self) -> frozenset[str]:
@@ -63,9 +61,6 @@ class FakeFleet:
 
     def read_last_check(self, cluster_id: str) -> CheckResult:
         return self.reads[cluster_id].last_check
-
-    def read_probe_results(self) -> Mapping[str, ProbeResult]:
-        return self.seen_outside
 
     def read_last_run(self) -> int:
         return self.last_run_ms

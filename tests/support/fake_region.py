@@ -18,7 +18,7 @@ from eip_arbiter.arbitration.mover import DESCRIBE_RETRY_DELAY_MS
 from eip_arbiter.aws.codec import encode_state_response
 from eip_arbiter.decision.models import ELASTIC_IP, Address, ClusterState, HistoryEntry, Node
 from eip_arbiter.health.checker import ClusterRecord
-from eip_arbiter.health.models import CheckResult, ProbeResult
+from eip_arbiter.health.models import CheckResult
 from eip_arbiter.ports import Association, TaggedAddresses, TagScan
 from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE
@@ -138,9 +138,6 @@ class MemoryFleetStore:
 
     def read_last_check(self, _cluster_id: str) -> CheckResult:
         return CheckResult()
-
-    def read_probe_results(self) -> dict[str, ProbeResult]:
-        return {}
 
     def save_silences(self, _cluster_id: str, _until_ms: Mapping[str, int]) -> None:
         raise NotImplementedError

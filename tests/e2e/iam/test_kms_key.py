@@ -14,7 +14,6 @@ from tests.support.iam.evaluator import ACCOUNT, Request, evaluate
 from tools.lab.emulator.assumptions import INSTANT
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.intrinsics import Resolver
-from tools.lab.emulator.stack import deploy_stack
 
 REGION = "eu-central-1"
 KEY = f"arn:aws:kms:{REGION}:{ACCOUNT}:key/1234abcd"
@@ -70,10 +69,7 @@ def test_each_service_needs_its_statement_and_may_act_only_for_this_account() ->
 
 
 def test_functions_and_operators_may_use_key_only_via_services(aws: AwsEmulator) -> None:
-    parameters = {"Targets": "192.0.2.1:80", "AlertTopicArn": aws.outputs["AlertTopicArn"]}
-    template = ROOT / "examples/probe/template.yaml"
-    probe = deploy_stack(aws.context, template, "probe", {**parameters, "KmsKeyArn": KEY})
-    resources, key_policy = aws.stack.resources | probe.resources, load_key_policy()
+    resources, key_policy = aws.stack.resources, load_key_policy()
     services = {
         "ArbitrationRole": ["logs", "sns", "sqs"],
         "ReconcilerRole": ["logs", "sns"],
@@ -81,7 +77,6 @@ def test_functions_and_operators_may_use_key_only_via_services(aws: AwsEmulator)
         "DashboardRole": ["logs"],
         "ReadOnlyApiRole": ["logs"],
         "ReadOnlyPolicy": ["logs"],
-        "ProbeRole": ["logs"],
         "OperatorPolicy": ["logs", "sqs"],
     }
 

@@ -72,7 +72,7 @@ def test_scp_allows_nodes_operators_deployments_and_rules(aws: AwsEmulator, scp:
     )
     signed = {**INSTANCE, "lambda:FunctionUrlAuthType": "AWS_IAM"}
     via_url = {**INSTANCE, VIA_URL: "true"}
-    unrelated = f"arn:aws:lambda:{aws.region}:{ACCOUNT}:function:{aws.context.name}-probe-Probe-1"
+    unrelated = f"arn:aws:lambda:{aws.region}:{ACCOUNT}:function:{aws.context.name}-other-Worker-1"
     checks = [
         (node, build_request(aws, OTHER, INVOKE_URL, "ArbitrationUrgent", **signed)),
         (node, build_request(aws, OTHER, INVOKE, "ArbitrationUrgent", **via_url)),

@@ -42,14 +42,14 @@ def render_page(dashboard: Dashboard, cluster: Cluster) -> str:
     return dashboard.render({"cluster": cluster.id}, "arn:of:the:widget")
 
 
-def test_cluster_page_makes_four_calls_and_writes_nothing(
+def test_cluster_page_makes_three_calls_and_writes_nothing(
     aws: AwsEmulator, steady_cluster: Cluster
 ) -> None:
     invoke_widget(steady_cluster)
     before, since = steady_cluster.table(), aws.journal.now()
     page = invoke_widget(steady_cluster)
     operations = [call.operation for call in steady_cluster.calls(since, "Dashboard")]
-    assert operations == ["BatchGetItem", "GetItem", "Query", "GetItem"]
+    assert operations == ["BatchGetItem", "GetItem", "Query"]
     assert steady_cluster.table() == before
     assert f"{steady_cluster.public_ip} is on n1" in page
     assert "Failover: would work" in page

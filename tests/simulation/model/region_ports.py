@@ -27,7 +27,6 @@ from tests.simulation.product import (
     HistoryEntry,
     Node,
     Notification,
-    ProbeResult,
     Providers,
     ReportVersion,
     TaggedAddresses,
@@ -314,7 +313,3 @@ class ReconcilerStore:
             return True
 
         return self._call_dynamodb(write)
-
-    def read_probe_results(self) -> Mapping[str, ProbeResult]:
-        """Return no results, because the simulation has no external probe."""
-        return {}

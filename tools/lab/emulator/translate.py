@@ -246,12 +246,10 @@ def main() -> int:
     """Print the translated template as JSON."""
     parser = argparse.ArgumentParser(description=main.__doc__)
     parser.add_argument("template", type=Path)
-    parser.add_argument("--parameter", action="append", default=[], metavar="NAME=VALUE")
     parser.add_argument("--region", default="eu-central-1")
     arguments = parser.parse_args()
-    overrides = dict(item.split("=", 1) for item in arguments.parameter)
     try:
-        translation = translate(arguments.template, overrides, arguments.region)
+        translation = translate(arguments.template, region=arguments.region)
     except TemplateError as error:
         print(error, file=sys.stderr)
         return 1

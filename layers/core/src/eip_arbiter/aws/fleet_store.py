@@ -11,8 +11,6 @@ following items of the same table (partition key / sort key):
   The `email_limiter` module adds the postponed emails about moves.
 - `watch` / `clusters`, `clusters-1`, ...: The IDs of all clusters, split into pages.
 - `watch` / `ran`: The time of the reconciler's last run.
-- `outside` / `words`: The results of the optional external *probe*, which tests whether the Elastic
-  IPs accept connections. Only the probe writes this item; `examples/probe` defines its format.
 """
 
 from __future__ import annotations
@@ -38,7 +36,6 @@ from eip_arbiter.health.models import (
     AlertState,
     CheckResult,
     Ec2Findings,
-    ProbeResult,
     Problem,
     Timeline,
 )
@@ -48,9 +45,6 @@ SILENCE_PREFIX = "silence "
 """The prefix of the check item's attributes that hold silences. The silence's key follows it."""
 MAX_IDS_PER_ITEM = 4_000
 """How many cluster IDs one item holds. An ID has up to 64 characters, and an item up to 400 KB."""
-MAX_PROBE_LAG_MS = 180_000
-"""A port's probe result is ignored if it is this much older than the newest result for the same IP.
-The probe tests all its targets once a minute, so it must have stopped testing such a port."""
 CLUSTERS_PER_READ = 50
 """How many clusters one BatchGetItem reads. The call accepts up to 100 keys, and each cluster
 needs two keys."""
@@ -249,33 +243,6 @@ class DynamoDbFleetStore(Table):
         """Return the time of the reconciler's last run, or 0 if it has never run."""
         return int(self._get_item("watch", "ran").get("at", 0))
 
-    def read_probe_results(self) -> Mapping[str, ProbeResult]:
-        """Return the external probe's latest result for each public IP.
-
-        If the probe tests several ports of an IP, a failure on any port counts as a failure of the
-        IP. Ports that the probe has stopped testing are ignored. Malformed data is treated as
-        missing, so that a faulty probe cannot make the reconciler or the dashboard fail.
-        """
-        try:
-            # "outside" / "words" is the key of the item that the probe writes.
-            item = self._get_item("outside", "words")
-        except ValueError:  # The item has a value that cannot be decoded.
-            return {}
-        results_by_ip: dict[str, list[ProbeResult]] = {}
-        for attribute in item:
-            # Attributes are named "<ip>:<port> <field>". Every target has the field "looked" (the
-            # time of its last test), so that field is used to find each target exactly once.
-            target, _, field = attribute.rpartition(" ")
-            if field == "looked" and (result := _decode_probe_result(item, target)):
-                results_by_ip.setdefault(target.rpartition(":")[0], []).append(result)
-        worst_by_ip = {}
-        for public_ip, results in results_by_ip.items():
-            newest_ms = max(result.at_ms for result in results)
-            current = [result for result in results if newest_ms - result.at_ms < MAX_PROBE_LAG_MS]
-            # Choose a failed result if there is any. (True sorts after False.)
-            worst_by_ip[public_ip] = max(current, key=lambda result: bool(result.error))
-        return worst_by_ip
-
     def read_clusters(self, cluster_ids: Sequence[str]) -> Iterator[ClusterRecord]:
         """Yield the state and last check of each cluster, in the order of `cluster_ids`.
 
@@ -370,22 +337,6 @@ def _decode_check_item(item: Mapping[str, Any]) -> CheckResult:
     result = decode_check_result(item.get(key.FINDINGS, "{}"), silences)
     moves = {name: json.loads(item[name]) for name in item if name.startswith(MOVE_EMAIL_PREFIX)}
     return replace(result, move_emails=moves, revision=item.get("revision", 0))
-
-
-def _decode_probe_result(item: Mapping[str, Any], target: str) -> ProbeResult | None:
-    """Return the probe's result for one "<ip>:<port>" target, or None if the result is malformed.
-
-    The probe stores these fields for each target:
-
-    - "looked": The time of the last test.
-    - "details": The error, if the last test failed.
-    - "up" or "down": The time since which the target has been reachable or unreachable.
-    """
-    error = item.get(f"{target} details", "")
-    at_ms = item[f"{target} looked"]
-    since_ms = item.get(f"{target} {'down' if error else 'up'}", at_ms)
-    is_valid = isinstance(error, str) and isinstance(at_ms, int) and isinstance(since_ms, int)
-    return ProbeResult(at_ms, since_ms, error) if is_valid else None
 
 
 def _decode_history(cluster_id: str, item: Mapping[str, Any]) -> HistoryEntry:

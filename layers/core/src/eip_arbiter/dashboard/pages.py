@@ -10,7 +10,6 @@ Terms:
     term: A counter that increases with each grant of an address.
     report: The status message that the agent on each node sends to the arbiter periodically.
     verified node: A tagged instance that is known to be a member of the Corosync cluster.
-    external probe: An optional function that tests from outside whether an address responds.
 """
 
 from __future__ import annotations
@@ -42,7 +41,6 @@ from eip_arbiter.health.models import (
     SEVERITY_LABELS,
     TIMELINE_SLOT_MS,
     TIMELINE_SLOTS,
-    ProbeResult,
     Problem,
 )
 from eip_arbiter.health.problems import AddressHealth
@@ -54,7 +52,6 @@ from eip_arbiter.text import (
     format_duration,
     format_time,
     join_names,
-    sanitize,
 )
 
 DESCRIPTION = """\
@@ -100,11 +97,6 @@ HISTORY_ENTRIES_READ = 30
 """How many history entries are searched for the last move, and listed on each older page."""
 MAX_MOVE_LEAD_TIME_MS = 600_000
 """How long before a grant an event can occur and still appear in the timeline of that move."""
-PROBE_STALE_AFTER_MS = 180_000
-"""The age at which a probe result is stale. The probe runs every minute, so this limit
-tolerates two consecutive results that could not be saved."""
-PROBE_EXPIRED_AFTER_MS = 86_400_000
-"""The age at which a probe result is ignored. After a day, the probe is assumed to be removed."""
 
 MAX_HALF_WIDTH_NODES = 3
 """The most nodes that fit in a diagram that uses half of the page's width."""
@@ -143,7 +135,7 @@ class Dashboard:
     """The CloudWatch custom widget, which reads cluster data and renders it as HTML.
 
     Attributes:
-        reader: Reads cluster states, history and probe results from DynamoDB.
+        reader: Reads cluster states and history from DynamoDB.
         checker: Finds the problems of a cluster, and provides the clock.
         telemetry: Logs read errors.
         api_arn: The ARN of the API function, which the action buttons invoke.
@@ -203,13 +195,12 @@ class Dashboard:
         return _render_overview(fleet, buttons, self.reader.read_last_run())
 
     def _render_cluster(self, cluster: ClusterHealth, buttons: Buttons) -> list[Element]:
-        """Read a cluster's history and probe results, and render the cluster's page."""
+        """Read a cluster's history, and render the cluster's page."""
         if cluster.state is None:  # The state could not be read, so only the error is shown.
-            return _render_cluster_page(cluster, buttons, 0, (), {})
+            return _render_cluster_page(cluster, buttons, 0, ())
         last_run_ms = self.reader.read_last_run()
         history = self.reader.read_history(cluster.cluster_id, HISTORY_ENTRIES_READ)
-        probe_results = self.reader.read_probe_results()
-        return _render_cluster_page(cluster, buttons, last_run_ms, history, probe_results)
+        return _render_cluster_page(cluster, buttons, last_run_ms, history)
 
 
 def _get_requested_page(event: Mapping[str, Any], widget_context: Mapping[str, Any]) -> str:
@@ -370,7 +361,6 @@ def _render_cluster_page(
     buttons: Buttons,
     last_run_ms: int,
     history: Sequence[HistoryEntry],
-    probe_results: Mapping[str, ProbeResult],
 ) -> list[Element]:
     """Render a cluster's problems, diagram, addresses, nodes, last move and history.
 
@@ -379,7 +369,6 @@ def _render_cluster_page(
         buttons: The factory for the page's buttons.
         last_run_ms: The time of the reconciler's last run.
         history: The cluster's recent history entries, newest first.
-        probe_results: The latest results of the external probe, by IP address.
     """
     contexts = [health.context for health in cluster.addresses]
     actions = []
@@ -408,9 +397,7 @@ def _render_cluster_page(
     nodes = sorted(verified_nodes, key=lambda node: (node.name, node.instance_id))
     diagram = render_diagram(cluster, nodes)
     boxes = [_render_box("Nodes and addresses", diagram, is_wide=len(nodes) > MAX_HALF_WIDTH_NODES)]
-    for health in cluster.addresses:
-        probe_result = probe_results.get(health.context.address.ip)
-        boxes.append(_render_address_box(cluster, health, probe_result, buttons))
+    boxes += [_render_address_box(cluster, health, buttons) for health in cluster.addresses]
     page = [header, *problems, element("div", *boxes, class_="columns")]
     keys = (element("b", text, class_=f"state {css}") for css, text, _ in TIMELINE_STYLES.values())
     axis = element(
@@ -455,15 +442,12 @@ def _render_problem(problem: Problem, cluster: ClusterHealth, buttons: Buttons) 
     return element("div", body, *actions, class_=f"problem {color}")
 
 
-def _render_address_box(
-    cluster: ClusterHealth, health: AddressHealth, probe: ProbeResult | None, buttons: Buttons
-) -> Element:
-    """Render an address's location, failover readiness, probe result and switchover buttons."""
+def _render_address_box(cluster: ClusterHealth, health: AddressHealth, buttons: Buttons) -> Element:
+    """Render an address's location, failover readiness and switchover buttons."""
     context, address = health.context, health.context.address
     labels = build_node_labels(context.state.verified_nodes.values())
     failover_color, failover_label = FAILOVER_LABELS[health.failover]
     serving_color, serving_label = SERVING_LABELS[health.serving]
-    probe_color, probe_message = _describe_probe_result(context, probe)
     duration = format_duration(context.now_ms - address.changed_at_ms)
     since = f", last changed {duration} ago" if address.holder else ""
     # `node_reasons` lists the nodes that cannot take over, so only other nodes get a button.
@@ -480,27 +464,8 @@ def _render_address_box(
         element("p", f"Resource {address.resource}{since}.", class_="dim"),
         element("p", f"Service: {serving_label}", class_=f"state {serving_color}"),
         element("p", f"Failover: {failover_label}", class_=f"state {failover_color}"),
-        element("p", probe_message, class_=probe_color),
         element("div", *switchover_buttons, class_="actions"),
     )
-
-
-def _describe_probe_result(context: RuleContext, result: ProbeResult | None) -> tuple[str, str]:
-    """Describe the external probe's latest result, which is None if the IP was never probed.
-
-    The first element of the returned pair is a CSS color class. The second element is the message.
-    """
-    if result is None or context.now_ms - result.at_ms > PROBE_EXPIRED_AFTER_MS:
-        return "dim", "No external probe."
-    age = format_age(context.now_ms - result.at_ms)
-    if context.now_ms - result.at_ms > PROBE_STALE_AFTER_MS:
-        return "warn", f"The external probe last ran {age}."
-    if not result.is_after_move(context.address.changed_at_ms):
-        return "dim", "The external probe has no result since the move."
-    if result.error:
-        duration = format_duration(context.now_ms - result.since_ms)
-        return "bad", f"The external probe has failed for {duration}: {sanitize(result.error)}"
-    return "good", f"The external probe succeeded {age}."
 
 
 def _render_node_row(cluster: ClusterHealth, node: Node) -> Element:

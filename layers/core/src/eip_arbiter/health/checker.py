@@ -7,7 +7,7 @@ stored result of the last periodic check, which the reconciler function runs onc
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -22,7 +22,6 @@ from eip_arbiter.health.models import (
     STATE_BY_SEVERITY,
     CheckResult,
     Ec2Findings,
-    ProbeResult,
     Problem,
     Timeline,
 )
@@ -249,12 +248,6 @@ class FleetReader(Protocol):
 
     def read_last_run(self) -> int:
         """Return the time of the reconciler's last run, or 0 if it has never run."""
-
-    def read_probe_results(self) -> Mapping[str, ProbeResult]:
-        """Return the external probe's results by public IP.
-
-        The result is empty if no probe is deployed.
-        """
 
     def read_history(self, cluster_id: str, limit: int, start: str = "") -> Sequence[HistoryEntry]:
         """Return at most `limit` entries of the cluster's history, newest first.

@@ -1,10 +1,8 @@
 """The records that describe the health of a cluster.
 
 `health.problems` builds a list of `Problem` records, which alerts, the API and the dashboard
-present. The other records hold the results of periodic checks, which have two sources. The
-*reconciler* is a Lambda function that checks every cluster once a minute. The optional *external
-probe* tests from outside whether an IP responds. The results are only reported to operators. No
-failover rule depends on them.
+present. The other records hold the results of the *reconciler*, a Lambda function that checks every
+cluster once a minute. The results are only reported to operators. No failover rule depends on them.
 
 The *holder* of a floating IP is the node that the arbiter has assigned the IP to. Times whose names
 end in `at_ms`, `since_ms` or `until_ms` are in milliseconds since the epoch.
@@ -61,8 +59,6 @@ TIMELINE_SLOTS, TIMELINE_SLOT_MS = 72, 1_200_000
 """A timeline has 72 slots of 20 minutes, which cover 24 hours and fit on one line of a terminal."""
 MAX_RUN_GAP_MS = 150_000
 """The longest tolerated time between two reconciler runs. A longer gap means missed runs."""
-TRAFFIC_DELAY_MS = 30_000
-"""How long after a move traffic might still reach the previous node. The usual delay is 5-20 s."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -188,30 +184,6 @@ class Ec2Findings:
     is_untagged: bool = False
     describe_error: str = ""
     dry_run_errors: Mapping[str, str] = field(default_factory=dict)
-
-
-@dataclass(frozen=True, slots=True)
-class ProbeResult:
-    """The result of the last external probe of an Elastic IP.
-
-    EC2 reports where an IP is, but only an external probe can show that traffic arrives there.
-
-    Attributes:
-        at_ms: The time of the probe.
-        since_ms: The time since which the probe has had this outcome.
-        error: Why the IP did not respond, or "" if it responded.
-    """
-
-    at_ms: int
-    since_ms: int
-    error: str = ""
-
-    def is_after_move(self, settled_at_ms: int) -> bool:
-        """Return True if the probe ran long enough after a move to have reached the new node.
-
-        `settled_at_ms` is the time at which the move completed.
-        """
-        return self.at_ms >= settled_at_ms + TRAFFIC_DELAY_MS
 
 
 @dataclass(frozen=True, slots=True)
