@@ -59,7 +59,7 @@ lint: $(VENV)/.dev ## Check formatting, style, types, imports and the templates
 	PYTHONPATH=$(subst $() ,:,$(SHIPPED)):. $(VENV)/bin/lint-imports
 	$(PY) -m tools.lab.emulator.translate template.yaml > $(VENV)/translated.json
 	$(VENV)/bin/cfn-lint --template $(VENV)/translated.json examples/cluster/template.yaml \
-		examples/shared-vpc/template.yaml examples/outage/template.yaml examples/kms-key/template.yaml \
+		examples/shared-vpc/template.yaml examples/kms-key/template.yaml \
 		examples/alerts/*.yaml
 
 check: test lint build test-all ## Run everything that CI runs
