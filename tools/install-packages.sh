@@ -10,8 +10,8 @@ packages="$packages awscli ca-certificates corosync crmsh curl iproute2 iptables
 packages="$packages pacemaker pacemaker-cli-utils pcs resource-agents systemd util-linux"
 # The services and the fence agent of the production clusters. fence_aws needs boto3 and requests.
 packages="$packages fence-agents nginx postgresql python3-boto3 python3-requests resource-agents-paf"
-# The agent's packages, their repository and the Ansible role
-packages="$packages apt-utils createrepo-c dnf gnupg lintian man-db python3-apt rpm rpmlint"
+# The agent's packages and the Ansible role
+packages="$packages dnf gnupg lintian man-db python3-apt rpm rpmlint"
 # The dashboard's browser tests
 packages="$packages chromium chromium-driver"
 # The IAM policy evaluator, which works with any installation of Node.js

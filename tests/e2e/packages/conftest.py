@@ -14,7 +14,6 @@ import pytest
 
 from tests import ROOT
 from tests.e2e.packages.overlay_container import OverlayContainer
-from tests.e2e.signing import KEY, create_gnupg_home
 from tests.support.prerequisites import require
 
 
@@ -52,24 +51,6 @@ def packages(tmp_path_factory: pytest.TempPathFactory) -> Packages:
 @pytest.fixture(scope="session")
 def newer_packages(tmp_path_factory: pytest.TempPathFactory) -> Packages:
     return build_packages(tmp_path_factory.mktemp("newer"), "1.0.1")
-
-
-@pytest.fixture(scope="session")
-def repository(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Build an apt and dnf repository that is signed with a temporary key."""
-    for tool in ("apt-ftparchive", "createrepo_c", "dnf"):
-        require(tool, available=shutil.which(tool) is not None)
-    folder = tmp_path_factory.mktemp("repository") / "output"
-    script = ROOT / "node_agent/packaging/repository.py"
-    with create_gnupg_home() as home:
-        environment = {"PATH": os.environ["PATH"], "GNUPGHOME": str(home), "HOME": str(home)}
-        subprocess.run(
-            [sys.executable, script, folder, "--sign", KEY],
-            env=environment,
-            check=True,
-            timeout=300,
-        )
-    return folder
 
 
 @pytest.fixture

@@ -11,6 +11,7 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -20,6 +21,7 @@ import pytest
 from tests import ROOT
 from tests.e2e.packages.conftest import Packages
 from tests.e2e.packages.distributions import FORCE_DEBIAN, create_rpm_database
+from tests.e2e.signing import KEY, create_gnupg_home
 from tests.support.prerequisites import require
 from tools.lab.systemd_container import SYSTEMD, SystemdContainer
 
@@ -236,11 +238,25 @@ def red_hat(machine: SystemdContainer, tmp_path: Path) -> SystemdContainer:
     return machine
 
 
+@pytest.fixture
+def signed_rpm(tmp_path: Path) -> tuple[Path, Path]:
+    """Build an .rpm that is signed with a temporary key, and return it and the public key."""
+    folder = tmp_path / "signed"
+    build = [sys.executable, str(ROOT / "node_agent/packaging/build.py"), "--only", "rpm"]
+    key = folder / "key.asc"
+    with create_gnupg_home() as home:
+        environment = {"PATH": os.environ["PATH"], "GNUPGHOME": str(home), "HOME": str(home)}
+        subprocess.run([*build, "--sign", KEY, folder], env=environment, check=True, timeout=300)
+        export = ["gpg", "--armor", "--export", KEY]
+        key.write_bytes(subprocess.check_output(export, env=environment, timeout=60))
+    (rpm,) = folder.glob("*.rpm")
+    return rpm, key
+
+
 def test_dnf_installs_rpm_and_checks_signature_if_key_is_set(
-    red_hat: SystemdContainer, ansible: Path, repository: Path, packages: Packages
+    red_hat: SystemdContainer, ansible: Path, signed_rpm: tuple[Path, Path], packages: Packages
 ) -> None:
-    (signed,) = repository.rglob("*.rpm")
-    key = repository / "eip-arbiter.asc"
+    signed, key = signed_rpm
     for name, file in {"unsigned.rpm": packages.rpm, "signed.rpm": signed, "key.asc": key}.items():
         red_hat.path(f"/srv/{name}").write_bytes(file.read_bytes())
 

@@ -1,7 +1,4 @@
 ---
-# Path of the agent's .deb or .rpm on the Ansible control node, or the package name in a repository.
-eip_agent_package: eip-agent
-
 # Path of the public key that signed the .rpm, on the control node. Without a key, dnf and zypper skip all
 # signature checks when they install the file, including the checks of its dependencies.
 eip_agent_package_key: ""

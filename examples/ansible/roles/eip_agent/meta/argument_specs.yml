@@ -20,8 +20,9 @@ argument_specs:
         type: str
         required: true
       eip_agent_package:
-        description: Path of a .deb or .rpm on the control node, or a package name in a repository.
+        description: Path of a .deb or .rpm on the control node.
         type: str
+        required: true
       eip_agent_package_key:
         description: Path of the public key that signed the .rpm, on the control node.
         type: str

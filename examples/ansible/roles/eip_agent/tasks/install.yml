@@ -7,7 +7,6 @@
     owner: root
     group: root
     mode: "0755"
-  when: eip_agent_files != []
 
 - name: Copy the package and its signing key
   ansible.builtin.copy:
@@ -32,18 +31,18 @@
         key: "{{ eip_agent_folder }}/{{ eip_agent_package_key | basename }}"
       when: eip_agent_package_key != '' and ansible_facts['os_family'] != 'Debian'
 
-    - name: Install the package from a file on Debian and Ubuntu
+    - name: Install the package on Debian and Ubuntu
       ansible.builtin.apt:
         deb: "{{ eip_agent_copied }}"
-      when: eip_agent_from_file and ansible_facts['os_family'] == 'Debian'
+      when: ansible_facts['os_family'] == 'Debian'
       notify: Restart the agent
 
     # The package module passes disable_gpg_check to dnf or zypper. By default, both reject a file that is not
     # signed with a trusted key.
-    - name: Install the package from a repository, or from a file on other distributions
+    - name: Install the package on other distributions
       ansible.builtin.package:
-        name: "{{ eip_agent_copied if eip_agent_from_file else eip_agent_package }}"
+        name: "{{ eip_agent_copied }}"
         state: present
-        disable_gpg_check: "{{ true if eip_agent_from_file and eip_agent_package_key == '' else omit }}"
-      when: not eip_agent_from_file or ansible_facts['os_family'] != 'Debian'
+        disable_gpg_check: "{{ true if eip_agent_package_key == '' else omit }}"
+      when: ansible_facts['os_family'] != 'Debian'
       notify: Restart the agent
