@@ -3,18 +3,6 @@ Transform: AWS::Serverless-2016-10-31
 Description: >-
   EIP Arbiter: a Lambda control plane that keeps a floating IP on the active node of a Pacemaker cluster.
 
-Metadata:
-  AWS::ServerlessRepo::Application:
-    Name: eip-arbiter
-    Description: >-
-      Keeps an Elastic IP on the active node of a Pacemaker cluster, across Availability Zones.
-      A Lambda function outside the cluster decides each failover of the floating IP.
-    Author: eip-arbiter
-    SpdxLicenseId: Apache-2.0
-    LicenseUrl: LICENSE
-    ReadmeUrl: README.md
-    Labels: [elastic-ip, floating-ip, failover, high-availability, pacemaker, corosync, multi-az]
-
 Parameters:
   LogRetentionDays:
     Type: Number

@@ -1,4 +1,4 @@
-"""Packaging of the stack as templates and code archives that users upload to their own bucket.
+"""Packaging of the stack as a template and code archives that users upload to their own bucket.
 
 `sam package` needs the bucket at build time and writes its name into the template. The released
 template has a parameter for the bucket instead, so all users get the same file and checksum.
@@ -24,17 +24,13 @@ _CODE_PROPERTIES = {
 }
 _PIP_RECORDS = {"INSTALLER", "RECORD", "REQUESTED"}
 """Installation records that vary between pip versions, and so are excluded from the archives."""
-_METADATA = "AWS::ServerlessRepo::Application"
 FUNCTION_URL_TYPE = "AWS::Lambda::Url"
-"""The Serverless Application Repository rejects templates with this resource type.
-https://docs.aws.amazon.com/serverlessrepo/latest/devguide/list-supported-resources.html
-"""
 
 Template = dict[str, Any]
 
 
 def pack(built: Path, source: Path, folder: Path, version: str) -> None:
-    """Write `template.yaml`, `serverless-repository.yaml` and the code archives that both use.
+    """Write `template.yaml`, the code archives that it uses, and the license.
 
     Args:
         built: The template that `sam build` wrote.
@@ -46,12 +42,7 @@ def pack(built: Path, source: Path, folder: Path, version: str) -> None:
     template = yaml.safe_load(built.read_text())
     archives = _pack_code(template, built.parent, folder)
     _dump(build_bucket_template(template, archives, version), folder / "template.yaml")
-    _dump(
-        build_repository_template(template, archives, version),
-        folder / "serverless-repository.yaml",
-    )
-    for name in ("LICENSE", "README.md"):
-        shutil.copyfile(source / name, folder / name)
+    shutil.copyfile(source / "LICENSE", folder / "LICENSE")
 
 
 def find_uncompiled_modules(built: Path) -> list[Path]:
@@ -86,7 +77,7 @@ def build_bucket_template(template: Template, archives: dict[str, str], version:
     }
     return {
         **_set_code_locations(
-            {name: part for name, part in template.items() if name != "Metadata"},
+            template,
             lambda name: {
                 "Bucket": {"Ref": "CodeBucket"},
                 "Key": {
@@ -103,21 +94,6 @@ def build_bucket_template(template: Template, archives: dict[str, str], version:
             "HasCodePrefix": {"Fn::Not": [{"Fn::Equals": [{"Ref": "CodePrefix"}, ""]}]},
             **template["Conditions"],
         },
-    }
-
-
-def build_repository_template(
-    template: Template, archives: dict[str, str], version: str
-) -> Template:
-    """Return the template for `sam package` and `sam publish`, which has no function URL."""
-    semantic = version.replace(".dev", "-dev.")
-    metadata = {**template["Metadata"][_METADATA], "SemanticVersion": semantic}
-    metadata |= {"LicenseUrl": "LICENSE", "ReadmeUrl": "README.md"}
-    resolved = remove_function_url(template)
-    del resolved["Parameters"]["EnableFunctionUrl"]
-    return {
-        **_set_code_locations(resolved, lambda name: archives[name]),
-        "Metadata": {_METADATA: metadata},
     }
 
 

@@ -35,26 +35,6 @@ pytestmark = pytest.mark.timeout(600)
 
 BUCKET = "releases"
 PREFIX = f"eip-arbiter/{__version__}/"
-SUPPORTED_TYPES = {
-    "AWS::CloudWatch::Alarm",
-    "AWS::CloudWatch::Dashboard",
-    "AWS::DynamoDB::Table",
-    "AWS::Events::EventBus",
-    "AWS::Events::Rule",
-    "AWS::IAM::ManagedPolicy",
-    "AWS::IAM::Role",
-    "AWS::Logs::LogGroup",
-    "AWS::SNS::Subscription",
-    "AWS::SNS::Topic",
-    "AWS::SNS::TopicPolicy",
-    "AWS::SQS::Queue",
-    "AWS::SQS::QueuePolicy",
-    "AWS::Serverless::Function",
-    "AWS::Serverless::LayerVersion",
-}
-"""The resource types that the stack uses and the Serverless Application Repository supports.
-https://docs.aws.amazon.com/serverlessrepo/latest/devguide/list-supported-resources.html
-"""
 
 
 @pytest.fixture(scope="module")
@@ -180,28 +160,11 @@ def test_uncommitted_change_is_refused_and_previous_release_is_kept(
     assert read_files(tmp_path / "dist") == {"release/SHA256SUMS": b""}
 
 
-def test_both_templates_pass_cfn_lint(release_dir: Path) -> None:
+def test_template_passes_cfn_lint(release_dir: Path) -> None:
     lint = Path(sys.executable).with_name("cfn-lint")
-    templates = [
-        release_dir / "stack/template.yaml",
-        release_dir / "stack/serverless-repository.yaml",
-    ]
-    result = subprocess.run([lint, *templates], capture_output=True, text=True, check=False)
+    template = release_dir / "stack/template.yaml"
+    result = subprocess.run([lint, template], capture_output=True, text=True, check=False)
     assert result.returncode == 0, result.stdout
-
-
-def test_repository_template_meets_serverless_repository_limits(release_dir: Path) -> None:
-    template = yaml.safe_load((release_dir / "stack/serverless-repository.yaml").read_text())
-    assert {part["Type"] for part in template["Resources"].values()} <= SUPPORTED_TYPES
-    assert template["Outputs"]["FunctionUrl"]["Value"] == "none"
-    metadata = template["Metadata"]["AWS::ServerlessRepo::Application"]
-    assert metadata["SemanticVersion"] == __version__
-    # These limits come from the Serverless Application Repository's API.
-    assert re.fullmatch(r"[a-zA-Z0-9-]{1,140}", metadata["Name"])
-    assert re.fullmatch(r"[a-z0-9](([a-z0-9]|-(?!-))*[a-z0-9])?", metadata["Author"])
-    assert len(metadata["Description"]) <= 256
-    assert len(metadata["Labels"]) <= 10
-    assert f"`serverlessrepo-{metadata['Name']}`" in (ROOT / "docs/deploy.md").read_text()
 
 
 @pytest.fixture(scope="module")
@@ -277,26 +240,6 @@ def test_update_with_previous_parameter_values_deploys_new_code(
     name = aws.get_outputs(stack_name)["ApiFunction"]
     metadata = aws.client("lambda").get_function_configuration(FunctionName=name)
     assert base64.b64decode(metadata["CodeSha256"]) == hashlib.sha256(new.read_bytes()).digest()
-
-
-def test_sam_package_uploads_all_files_of_repository_template(aws: Emulator) -> None:
-    packaged = aws.home / "packed.yaml"
-    result = aws.sam(
-        "package",
-        *("--template-file", aws.home / "stack/serverless-repository.yaml"),
-        *("--s3-bucket", BUCKET, "--output-template-file", packaged, "--region", REGION),
-    )
-    assert result.returncode == 0, result.stdout + result.stderr
-    template = yaml.safe_load(packaged.read_text())
-    metadata = template["Metadata"]["AWS::ServerlessRepo::Application"]
-    code_urls = [
-        part["Properties"].get("CodeUri", part["Properties"].get("ContentUri"))
-        for part in template["Resources"].values()
-        if part["Type"].startswith("AWS::Serverless::")
-    ]
-    assert len(code_urls) == 9
-    for url in [*code_urls, metadata["LicenseUrl"], metadata["ReadmeUrl"]]:
-        assert url.startswith(f"s3://{BUCKET}/")
 
 
 def test_terraform_deploys_stack_and_tags_cluster(aws: Emulator, tmp_path: Path) -> None:

@@ -10,7 +10,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-import yaml
 from eip_agent import __version__
 from packaging.version import Version
 
@@ -118,7 +117,5 @@ def test_development_version_sorts_before_next_release(signed_release: Path) -> 
             python_version
             in installer.read("tree/usr/lib/eip-agent/eip_agent/__init__.py").decode()
         )
-    template = yaml.safe_load((signed_release / "stack/serverless-repository.yaml").read_text())
-    metadata = template["Metadata"]["AWS::ServerlessRepo::Application"]
-    assert metadata["SemanticVersion"] == version.replace("~dev", "-dev.")
+    assert f"eip-arbiter/{python_version}/" in (signed_release / "stack/template.yaml").read_text()
     assert (signed_release / "CHANGES.md").read_text().startswith(f"## {__version__} (unreleased)")

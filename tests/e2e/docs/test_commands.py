@@ -24,7 +24,6 @@ from tests.e2e.docs.pages import (
     read_blocks,
     split_commands,
 )
-from tests.support.prerequisites import require
 
 PAGES = [
     "../README.md",
@@ -39,7 +38,6 @@ BLOCKS = [
     if block.mark in {REAL_ACCOUNT, ON_A_NODE}
 ]
 
-SAM = ".venv-sam/bin/sam"
 AWS_GLOBAL_OPTIONS = {"output", "query", "region", "cli-binary-format"}
 AWS_CUSTOM_COMMANDS = {
     ("cloudformation", "deploy"): {
@@ -53,14 +51,12 @@ BUILD_OUTPUTS = {
     f"dist/eip-agent_{__version__}_all.deb",
     f"dist/release/eip_arbiter-{__version__}-py3-none-any.whl",
     "dist/release/stack",
-    "dist/release/stack/serverless-repository.yaml",
     "dist/release/stack/template.yaml",
-    "dist/published.yaml",
 }
 
 
-def find_calls(*programs: str) -> list[list[str]]:
-    """Return the arguments of each documented call of the programs, even inside `$(...)`."""
+def find_calls(program: str) -> list[list[str]]:
+    """Return the arguments of each documented call of the program, even inside `$(...)`."""
     calls = []
     for line in (line for block in BLOCKS for line in split_commands(block.text)):
         # Turn each command substitution into a separate command.
@@ -70,7 +66,7 @@ def find_calls(*programs: str) -> list[list[str]]:
         command: list[str] = []
         for token in [*lexer, ";"]:
             if set(token) <= set(";|&"):
-                if command and command[0] in programs:
+                if command and command[0] == program:
                     calls.append(command[1:])
                 command = []
             else:
@@ -95,7 +91,6 @@ def test_commands_are_found_in_the_documentation() -> None:
     """Guard against a parser that finds nothing, which would disable the other tests."""
     assert len(BLOCKS) >= 8
     assert len(find_calls("aws")) >= 5
-    assert len(find_calls("sam", SAM)) >= 2
 
 
 @pytest.mark.parametrize("page", ["getting-started.md", "migrate.md", "overlay-ip.md"])
@@ -126,15 +121,6 @@ def test_aws_command_and_its_options_exist(arguments: list[str]) -> None:
         valid_options = {xform_name(name, "-") for name in shape.members}
     options = {option.removeprefix("no-") for option in extract_options(arguments)}
     assert options <= valid_options | AWS_GLOBAL_OPTIONS
-
-
-@pytest.mark.parametrize("arguments", find_calls("sam", SAM), ids=format_test_id)
-def test_sam_command_and_its_options_exist(arguments: list[str]) -> None:
-    require(".venv-sam (make build)", available=(ROOT / SAM).exists())
-    command = [argument for argument in arguments[:2] if argument.isalpha()]
-    help_text = subprocess.check_output([ROOT / SAM, *command, "--help"], text=True, timeout=100)
-    for option in extract_options(arguments):
-        assert f"--{option}" in help_text
 
 
 def test_documented_stack_outputs_exist() -> None:
