@@ -38,7 +38,6 @@ MERGE_BATCHES = (
     "cloned cloned-overlay after-grouped-ip chain-overlay on-fail-standby",
     "nfs nfs-overlay nfs-ungrouped nfs-ungrouped-overlay",
     "three-ignore three-stop",
-    "quorum-freeze quorum-stop",
 )
 """The variants of the lab's merge suite that run in each batch."""
 
@@ -88,9 +87,8 @@ def build_suites() -> list[Suite]:
     """Return all suites."""
     pythons = [path for minor in range(9, 15) if (path := find_interpreter(f"3.{minor}"))]
     fault_modes, releases = ("", "--overlay"), ("trixie", "sid", "bookworm")
-    quorum_policies = ("freeze", "stop")
     services = ("postgres", "web", "overlay")
-    move_variants = ("paf", "web", "three quorum converted")
+    move_variants = ("paf", "web", "three converted")
     run = f"{PYTHON} -m"
     return [
         Suite(
@@ -101,31 +99,11 @@ def build_suites() -> list[Suite]:
             seeds_per_batch=50,
         ),
         Suite(
-            "sim",
-            "50 simulated runs of the quorum device's vote",
-            5,
-            lambda seed: (
-                f"VOTE_FIRST_SEED={seed} VOTE_SEEDS=50 {run} pytest -q "
-                "tests/simulation/test_quorum_device.py -k test_random_faults"
-            ),
-            seeds_per_batch=50,
-        ),
-        Suite(
             "cluster",
             "10 random faults on real clusters",
             25,
             lambda seed: (
                 f"{run} tools.lab.random_faults --runs 10 --seed {seed} {fault_modes[seed % 2]}"
-            ),
-            program="pcs",
-        ),
-        Suite(
-            "cluster",
-            "10 random faults on real clusters with the quorum device",
-            10,
-            lambda seed: (
-                f"{run} tools.lab.random_faults --runs 10 --seed {seed} "
-                f"--quorum-device {quorum_policies[seed % 2]}"
             ),
             program="pcs",
         ),

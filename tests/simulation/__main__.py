@@ -38,11 +38,6 @@ def main() -> int:
     parser.add_argument(
         "--jobs", type=int, default=2, help="number of processes (default: %(default)s)"
     )
-    parser.add_argument(
-        "--quorum-device",
-        choices=("with", "without"),
-        help="run only those seeds of the range that are with, or without, the quorum device",
-    )
     parser.add_argument("--json", metavar="FILE", help="write the summary to FILE as JSON")
     parser.add_argument(
         "--timeline", action="store_true", help="print the timeline of seed --first"
@@ -60,19 +55,10 @@ def main() -> int:
     return run_and_summarize(arguments)
 
 
-def select_seeds(arguments: argparse.Namespace) -> list[int]:
-    """Return the seeds that `--first`, `--seeds` and `--quorum-device` select."""
-    seeds = range(arguments.first, arguments.first + arguments.seeds)
-    if not arguments.quorum_device:
-        return list(seeds)
-    wants_device = arguments.quorum_device == "with"
-    return [seed for seed in seeds if make_setup(seed).has_quorum_device == wants_device]
-
-
 def run_and_summarize(arguments: argparse.Namespace) -> int:
     """Run the seeds, print progress and a summary, and return the exit status."""
     started_at = printed_at = time.monotonic()
-    seeds = select_seeds(arguments)
+    seeds = range(arguments.first, arguments.first + arguments.seeds)
     summary = Summary()
     for result in run_seeds(seeds, arguments.jobs):
         summary.add(result)

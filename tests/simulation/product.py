@@ -23,7 +23,6 @@ from eip_agent.daemon import Agent, Environment
 from eip_agent.log import PACKAGE_LOGGER, format_record
 from eip_agent.node_state import (
     NEVER,
-    VOTE_PENDING,
     ArbiterView,
     ClusterView,
     Grant,
@@ -37,8 +36,6 @@ from eip_agent.node_state import (
     Services,
 )
 from eip_agent.node_state import Membership as NodeMembership
-from eip_agent.pacemaker.actions import qdevice
-from eip_agent.pacemaker.actions.qdevice import Lease
 from eip_agent.pacemaker.corosync import LinkQueryError
 from eip_agent.pacemaker.crm_mon import UNREACHABLE_SUFFIX
 from eip_agent.pacemaker.tasks import PacemakerEnvironment
@@ -61,7 +58,7 @@ from eip_arbiter.aws.dynamodb import DynamoDbStore
 from eip_arbiter.aws.ec2 import Ec2, Providers
 from eip_arbiter.aws.routes import ROUTE_KIND, ROUTE_TAG_PREFIX, TAG_ROUTES, RouteProvider, RouteSet
 from eip_arbiter.config import read_settings
-from eip_arbiter.decision import decide, membership, quorum_device
+from eip_arbiter.decision import decide, membership
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import (
     ELASTIC_IP,
@@ -82,7 +79,6 @@ from eip_arbiter.decision.models import (
     Tombstone,
     list_superseded_states,
 )
-from eip_arbiter.decision.quorum_device import VoteDecision
 from eip_arbiter.decision.transition import InvariantViolatedError
 from eip_arbiter.health.checker import ClusterRecord
 from eip_arbiter.health.models import CheckResult

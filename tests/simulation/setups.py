@@ -25,7 +25,6 @@ from tests.simulation.faults.schedules import (
     Fault,
     Kinds,
     add_faults,
-    schedule_lease_faults,
     schedule_merge,
     schedule_outage,
     schedule_overlapping,
@@ -70,11 +69,6 @@ PACEMAKER_CRASH_SHARE = 0.25
 MIXED_VERSION_SHARE = 0.125
 """The share of runs in which the stack or some of the agents have a newer version."""
 
-QUORUM_DEVICE_SHARE = 0.3
-"""Among the runs that have a two-node cluster, the share with the arbiter as its quorum device."""
-
-LEASE_SHARE, LEASE_SECONDS = 0.4, 80.0
-"""The share of those runs with persistent faults that target the vote, and how long they last."""
 
 START_SECONDS = (60.0, 60.0, MIN_START_SECONDS)
 """The resource's start timeout: the documented one, and that of older installations."""
@@ -112,7 +106,6 @@ class Setup:
         newer_component: The component that has a newer version, if any.
         unverified: The node names of a separate Corosync cluster whose instances have the first
             cluster's tag.
-        has_quorum_device: True if each two-node cluster uses the arbiter as its quorum device.
     """
 
     seed: int
@@ -139,7 +132,6 @@ class Setup:
     persistent: bool = False
     newer_component: str = ""
     unverified: tuple[str, ...] = ()
-    has_quorum_device: bool = False
 
 
 def make_setup(seed: int) -> Setup:
@@ -148,30 +140,7 @@ def make_setup(seed: int) -> Setup:
     if feature_rng.random() < MIXED_VERSION_SHARE:
         newer_component = feature_rng.choice((versions.STACK, versions.AGENTS))
         setup = replace(setup, newer_component=newer_component)
-    feature_rng = random.Random(f"{seed} quorum device")
-    if 2 in setup.sizes and feature_rng.random() < QUORUM_DEVICE_SHARE:
-        return replace(_with_lease_faults(setup, feature_rng), has_quorum_device=True)
     return setup
-
-
-def _with_lease_faults(setup: Setup, rng: random.Random) -> Setup:
-    """Return a setup in which the vote matters more, because most partitions are too short."""
-    if rng.random() < LEASE_SHARE and not setup.unverified:
-        faults = schedule_lease_faults(rng, begin=45.0, seconds=LEASE_SECONDS)
-        return replace(
-            make_persistent_setup(setup.seed),
-            sizes=(2,),
-            faults=tuple(faults),
-            faults_end_at=faults[-1].at + LEASE_SECONDS + 1.0,
-            clock_skews=setup.clock_skews,
-            newer_component=setup.newer_component,
-        )
-    if len(setup.faults) < MIN_OVERLAPPING_FAULTS:
-        return setup
-    end = setup.faults_end_at - 1.0
-    at = rng.uniform(FIRST_FAULT_SECONDS, (FIRST_FAULT_SECONDS + end) / 2)
-    partition = Fault("partition", at, min(LEASE_SECONDS, end - at), setup.sizes.index(2), 0, 0.0)
-    return replace(setup, faults=(*setup.faults, partition))
 
 
 def _make_single_version_setup(seed: int) -> Setup:

@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Any
 
 from tests.simulation.invariants.availability import FINAL_FAILOVER, SERVES_DURING_FAULTS
-from tests.simulation.invariants.quorum import COUNT_PREFIX
 from tests.simulation.invariants.service import ONE_MOVE_PER_FAULT
 from tests.simulation.shrink import get_violated_checks
 from tests.simulation.world import Result
@@ -47,7 +46,6 @@ class Summary:
     def add(self, result: Result) -> None:
         """Add the result of one run."""
         self.runs += 1
-        self.counts[f"{COUNT_PREFIX}runs"] += result.setup.has_quorum_device
         self.simulated_seconds += result.simulated_seconds
         for name in ("injected", "error_counts", "moves", "counts", "moves_per_fault"):
             getattr(self, name).update(getattr(result, name))
@@ -82,11 +80,6 @@ class Summary:
             "failover_requests": {
                 k: v for k, v in sorted(self.counts.items()) if k.startswith("request ")
             },
-            "quorum_device": {
-                name.removeprefix(COUNT_PREFIX): count
-                for name, count in sorted(self.counts.items())
-                if name.startswith(COUNT_PREFIX)
-            },
             "moves_from_running_node": self.counts["moves from a running node"],
             "claim_to_grant_seconds": _describe_distribution(self.claim_to_grant),
             "misplaced_seconds_per_fault": _describe_distribution(self.misplaced_seconds),
@@ -110,7 +103,6 @@ class Summary:
         yield "network and service errors: " + _format_counts(document["errors_by_kind"])
         yield "grants by rule: " + _format_counts(document["grants_by_rule"])
         yield "failover requests: " + _format_counts(document["failover_requests"])
-        yield "quorum device: " + _format_counts(document["quorum_device"])
         for name, text in (
             ("claim_to_grant_seconds", "seconds from a resource's start to its grant"),
             (

@@ -18,14 +18,13 @@ from typing import Any
 from tests.simulation.faults.basic_faults import FaultContext
 from tests.simulation.faults.error_rates import ErrorRates
 from tests.simulation.faults.schedules import INJECTORS, Fault
-from tests.simulation.invariants import operators, queries, quorum
+from tests.simulation.invariants import operators, queries
 from tests.simulation.invariants.observer import NEVER
 from tests.simulation.invariants.run_observer import RunObserver
 from tests.simulation.model import clock
 from tests.simulation.model.clock import Loop
 from tests.simulation.model.configuration import Configuration
 from tests.simulation.model.ec2 import MANUAL_CHANGE_TERM, Instance
-from tests.simulation.model.fake_votequorum import DeviceLoop
 from tests.simulation.model.lambda_runtime import Invocation
 from tests.simulation.model.node import Node
 from tests.simulation.model.pacemaker import PacemakerCluster
@@ -58,15 +57,12 @@ class SimulatedCluster:
         self.banned_nodes: set[str] = set()
         """Nodes that are permanently banned from running a resource."""
 
-        has_device = setup.has_quorum_device and self._count_nodes(index, setup) == 2
         configuration = Configuration(
             [name for name in names if name not in self.late_joiners],
             setup.stops_without_quorum,
             setup.blocks_multiple_active,
             third_party=frozenset(resources[1:]) if setup.third_party else frozenset(),
             group=resources if setup.group else (),
-            device=has_device,
-            arbiter_votes=has_device,
             runs_on_unhealthy_nodes=setup.seed % ALLOW_UNHEALTHY_SEED_INTERVAL == 0,
         )
         if setup.adds_address_later:
@@ -106,11 +102,6 @@ class SimulatedCluster:
             )
             world.region.ec2.instances[node.instance_id] = Instance(self.cluster_id, facts)
         self._create_tags(world.region, index, setup)
-
-    @staticmethod
-    def _count_nodes(index: int, setup: Setup) -> int:
-        """Return the number of nodes in corosync.conf, including those that join later."""
-        return setup.sizes[index]
 
     def _create_tags(self, region: Region, index: int, setup: Setup) -> None:
         """Create the cluster's floating IPs and tag them."""
@@ -154,7 +145,7 @@ class SimulatedCluster:
             len(remaining) * 2 > len(configuration.names) or not configuration.requires_quorum
         )
         # The vote of `qnetd` is not counted, because that device is only temporary.
-        return bool(eligible) and (has_quorum or configuration.arbiter_votes)
+        return bool(eligible) and has_quorum
 
     def _get_node(self, peer: Peer) -> Node:
         return self.nodes[peer.number - 1]
@@ -174,10 +165,6 @@ class UnverifiedCluster(SimulatedCluster):
         sizes = (*setup.sizes, setup.sizes[0] + 1)
         super().__init__(world, len(setup.sizes), replace(setup, sizes=sizes))
         self.pacemaker.configuration.names = list(setup.unverified)
-
-    @staticmethod
-    def _count_nodes(_index: int, setup: Setup) -> int:
-        return len(setup.unverified)
 
     def _create_tags(self, region: Region, _index: int, _setup: Setup) -> None:
         """Assign the nodes to the first cluster. They have no floating IPs of their own."""
@@ -232,7 +219,7 @@ class World:
         self.setup = setup
         self.result = Result(setup)
         self._keep_timeline = keep_timeline
-        self.loop = clock.CURRENT.loop = DeviceLoop() if setup.has_quorum_device else Loop()
+        self.loop = clock.CURRENT.loop = Loop()
         self.rng = random.Random(f"{setup.seed} world")
         self.error_rates = ErrorRates(
             random.Random(f"{setup.seed} weather"), dict(setup.base_error_rates)
@@ -278,9 +265,6 @@ class World:
             for node in cluster.nodes:
                 if not node.stays_off:
                     node.boot()
-        for cluster in self.clusters + self.unverified:
-            if cluster.pacemaker.votequorum:
-                quorum.QuorumChecker(self.observer, cluster).sample()
         for fault in self.setup.faults:
             self.loop.at(fault.at, lambda f=fault: self._start_fault(f))  # type: ignore[misc]
         self.loop.at(self.setup.faults_end_at, self._end_all_faults)

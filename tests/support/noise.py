@@ -24,7 +24,6 @@ from eip_arbiter.decision.models import (
     Resume,
     Update,
 )
-from eip_arbiter.decision.quorum_device import VoteDecision
 from eip_arbiter.decision.rules import RequestEnd
 from eip_arbiter.health.checker import ClusterRecord
 from eip_arbiter.health.models import Problem
@@ -41,7 +40,6 @@ TEXT_FIELDS: dict[type, tuple[str, ...]] = {
     Update: ("message",),
     Grant: ("message",),
     Resume: ("message",),
-    VoteDecision: ("message",),
     Problem: ("message", "details"),
     ClusterRecord: ("error",),
 }

@@ -118,8 +118,7 @@ situations, such as an outage of all AWS APIs while the nodes stay healthy.
 ## Agent
 
 CPU use is a percentage of one core, averaged over four idle minutes on each node. Pacemaker's
-alert and the 10 s monitor interval are those that `eip-agent setup` configures. The quorum device
-is off; it adds CPU use.
+alert and the 10 s monitor interval are those that `eip-agent setup` configures.
 
 {agent}
 

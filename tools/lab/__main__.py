@@ -24,9 +24,6 @@ from tools.lab.scenarios import (
     outages,
     peers,
     production,
-    quorum,
-    quorum_comparison,
-    recall,
     switchover,
 )
 from tools.lab.scenarios.results import (
@@ -48,9 +45,6 @@ SUITES: dict[str, Suite[Any]] = {
     "peers": peers.SUITE,
     "outages": outages.SUITE,
     "layouts": layouts.SUITE,
-    "quorum-device": quorum.SUITE,
-    "recall": recall.SUITE,
-    "quorum-comparison": quorum_comparison.SUITE,
     "on-call": on_call.SUITE,
 }
 _MAX_PORT = 65535

@@ -70,7 +70,6 @@ def real_cluster(
     *,
     names: Sequence[str] = (),
     token_ms: int = 1000,
-    quorum: str = "",
     properties: Mapping[str, str] | None = None,
     defaults: Mapping[str, str] | None = None,
     resources: Sequence[str] | None = None,
@@ -85,7 +84,6 @@ def real_cluster(
         size: The number of nodes.
         names: The name of each node. The default is `n1`, `n2` and so on.
         token_ms: Corosync's token timeout.
-        quorum: The votequorum options, if they differ from the defaults.
         properties: The cluster properties that differ from the common two-node settings.
         defaults: The resource defaults that differ from those settings.
         resources: The resources that get an Elastic IP. By default, the layout decides.
@@ -111,7 +109,6 @@ def real_cluster(
         size,
         names=names,
         token_ms=token_ms,
-        quorum=quorum,
         properties=properties,
         defaults={**RESOURCE_DEFAULTS, **(defaults or {})},
         at_boot=boot,

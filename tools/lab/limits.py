@@ -73,10 +73,6 @@ class Limit(Enum):
     ROUTES_AGREE = 10, "route tables agree within {} s"
     HEALTHY_IN_LAB = 120, "is fully healthy within {} s after one or two faults"
     HEALTHY = 300, "and within {} s after any sequence of faults"
-    VOTE_LEASE = 20, "valid for {} s"
-    QUORUM_OVERLAP_FREEZE = 3, "Both can keep quorum for {} s"
-    QUORUM_OVERLAP_STOP = 10, "({} s with `stop`)"
-    DUPLICATE_SERVICE = 6, "The losing node stops its services within {} s"
 
     # Alerts.
     DOWN_ALERT = 30, "DOWN is sent within {} s"
@@ -203,21 +199,6 @@ class Allowance(Enum):
         _LAB, 5,
         "Pacemaker starts the IPs of a group in sequence; granted for each earlier IP",
         "Each further IP in a Pacemaker group follows within {} s",
-    )
-    VOTE_WAIT = Terms(
-        _SIM, 10,
-        "the active node might still request the quorum device's vote",
-        "A standby node waits up to {} s for the vote",
-    )
-    VOTE_HANDOVER = Terms(
-        _SIM, 30,
-        "the other node's lease must end first, and a new table cannot know of that lease",
-        "{} s more if its peer had it or the table is new",
-    )
-    LATE_QUORUM = Terms(
-        _BOTH, 8,
-        "Pacemaker waits 5 s after it gains quorum",
-        "A node that gets the vote late needs {} s more to take over",
     )
     REQUEST_DURING_FAULTS = Terms(
         _SIM, 30,
@@ -410,28 +391,6 @@ class Allowance(Enum):
         "by at most {} s if two operators pause",
     )
 
-    # The quorum device: a service runs on both nodes.
-    CANNOT_STOP = Terms(
-        _LAB, None,
-        "a machine is frozen, or its Corosync or Pacemaker was killed",
-        "Pacemaker or Corosync crashes, or a node freezes",
-    )
-    NO_VOTE_RESPONSE = Terms(
-        _LAB, None,
-        "with no-quorum-policy=freeze, a node without a response keeps its services running",
-        "With `no-quorum-policy=freeze`, its services keep running",
-    )
-    START_WAITS_FOR_AWS = Terms(
-        _LAB, None,
-        "after a crash, Pacemaker stops nothing while a start of the IP waits for AWS",
-        "does not stop it while a start waits for AWS",
-    )
-    REJOIN = Terms(
-        _LAB, 6,
-        "Pacemaker finds the second instance only after the nodes have rejoined",
-        "Pacemaker needs up to {} s to find the second instance",
-    )
-
     # The test machine. These do not apply to the product.
     SLOW_DELIVERY = Terms(
         _LAB, 3,
@@ -442,11 +401,6 @@ class Allowance(Enum):
         _LAB, 5,
         "the run delays events on purpose",
         "{} s more in a run that delays events",
-    )
-    LATE_TIMER = Terms(
-        _LAB, 0.5,
-        "Corosync has no real-time priority in the lab",
-        "Corosync's `sync_timeout` may end {} s late",
     )
     LAB_STALL = Terms(
         _LAB, None,

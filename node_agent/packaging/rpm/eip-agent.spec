@@ -89,11 +89,6 @@ fi
 
 %preun
 [ "$1" = 0 ] || exit 0
-if grep -qs '^[[:space:]]*model[[:space:]]*:[[:space:]]*eip_arbiter' /etc/corosync/corosync.conf; then
-    echo "eip-agent: cannot remove the agent while Corosync uses it as the quorum device." >&2
-    echo "Run: eip-agent setup --quorum-device off" >&2
-    exit 1
-fi
 for state_file in /run/resource-agents/eip-arbiter-*.state; do
     [ -e "$state_file" ] || continue
     echo "eip-agent: cannot remove the agent while an ocf:eip-arbiter:eip resource is running here." >&2

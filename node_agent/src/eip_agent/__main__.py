@@ -146,7 +146,7 @@ def _add_setup_command(commands: Subparsers) -> None:
 
 
 def _add_setup_modes(parser: argparse.ArgumentParser) -> None:
-    """Add the mutually exclusive `setup` options `--with`, `--leave` and `--quorum-device`."""
+    """Add the mutually exclusive `setup` options `--with` and `--leave`."""
     modes = parser.add_mutually_exclusive_group()
     modes.add_argument(
         "--with",
@@ -167,19 +167,6 @@ def _add_setup_modes(parser: argparse.ArgumentParser) -> None:
         "resource agent that setup replaced). Run this on the active node first, then on each "
         "other node.",
     )
-    modes.add_argument(
-        "--quorum-device",
-        nargs="?",
-        const="freeze",
-        choices=["freeze", "stop", "off"],
-        help="use the arbiter as the quorum device of a two-node cluster (experimental). This "
-        "rewrites corosync.conf, keeps the previous file as corosync.conf.old, reloads Corosync, "
-        "and adds a location constraint and a placeholder systemd unit. Run it on both nodes. "
-        "The value sets Pacemaker's no-quorum-policy, which applies when a node can reach neither "
-        "its peer nor the arbiter: 'freeze' (the default) keeps running resources but starts no "
-        "others, and 'stop' stops all resources. 'off' removes the quorum device. "
-        "WARNING: The quorum device does not replace fencing. Read eip-agent(8) first.",
-    )
 
 
 def _run_setup(arguments: argparse.Namespace) -> int:
@@ -189,8 +176,7 @@ def _run_setup(arguments: argparse.Namespace) -> int:
     settings = load_settings(arguments.config, os.environ)
     exit_status = run_setup(settings, arguments)
     # `leave` is None only if `--leave` was not given; `--leave` without a value yields "".
-    is_removal = arguments.leave is not None or arguments.quorum_device == "off"
-    if exit_status == os.EX_OK and not is_removal and not arguments.dry_run:
+    if exit_status == os.EX_OK and arguments.leave is None and not arguments.dry_run:
         # Run `eip-agent doctor` for information only. Its result does not affect the exit status.
         run_doctor(arguments.config, read_environment_credentials(), as_json=False, verbose=False)
     return exit_status
@@ -328,8 +314,8 @@ def _add_command(
         help=summary,
         description=description,
         epilog="examples:\n" + "\n".join(f"  {example}" for example in examples),
-        # With abbreviations, `setup --q --y` would mean `setup --quorum-device --yes`, which
-        # rewrites corosync.conf without confirmation.
+        # With abbreviations, `setup --l --y` would mean `setup --leave --yes`, which changes the
+        # cluster without confirmation.
         allow_abbrev=False,
         formatter_class=_HELP_FORMATTER,
     )

@@ -45,7 +45,7 @@ from eip_agent.aws.errors import ErrorCode, classify_aws_error
 from eip_agent.aws.http import AwsError
 from eip_agent.config import Settings
 from eip_agent.log import Logger
-from eip_agent.node_state import NEVER, VOTE_PENDING, ArbiterView, NodeState
+from eip_agent.node_state import NEVER, ArbiterView, NodeState
 from eip_agent.ownership import REGISTRATION_GRACE_SECONDS, is_any_resource_starting
 from eip_agent.runtime_files import REAL_FILES, Files
 from eip_agent.state_store import StateStore
@@ -68,7 +68,7 @@ _OUTAGE_STARTUP_SECONDS = 15.0
 _OUTAGE_FLAG = "away", "arbiter"
 """The kind and name of the flag file that remembers an announced outage across agent restarts."""
 _URGENT_POLL_SECONDS = 0.1
-"""The status poll interval while a start action or the quorum device waits for the arbiter."""
+"""The status poll interval while a start action waits for the arbiter."""
 _CACHE_POLL_SECONDS = 5.0
 """How often the status is compared with the cached status."""
 _CACHE_REFRESH_SECONDS = 60.0
@@ -400,8 +400,7 @@ class StatusPoller:
     def poll(self) -> float:
         """Read the cluster status, and return the number of seconds until the next poll.
 
-        A starting resource waits for the arbiter's decision, and so does a pending quorum vote.
-        Polls are most frequent in those two cases.
+        A starting resource waits for the arbiter's decision, so polls are most frequent then.
         """
         requested_at = self._system.monotonic()
         try:
@@ -414,11 +413,11 @@ class StatusPoller:
             self._store.status_reads.record_success()
             self._tracker.apply_status(status, requested_at)
         snapshot = self._store.snapshot()
-        if is_any_resource_starting(snapshot) or snapshot.quorum_vote.state == VOTE_PENDING:
+        if is_any_resource_starting(snapshot):
             return _URGENT_POLL_SECONDS
         # Poll faster during an operator's failover request, so that its Pacemaker constraint is
-        # removed soon after the request ends. The lease of a quorum vote depends on polls too.
-        if snapshot.failover_requests or snapshot.quorum_vote.state:
+        # removed soon after the request ends.
+        if snapshot.failover_requests:
             return self._settings.fast_report_seconds
         # Also poll faster whenever this node is sending reports faster than normal.
         is_steady = self._store.report_interval_seconds >= self._settings.report_seconds

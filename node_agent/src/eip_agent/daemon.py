@@ -70,7 +70,7 @@ EX_SOFTWARE = 70
 _M_ARENA_MAX = -8
 """The `mallopt` parameter that limits the number of memory arenas, from malloc.h."""
 _STACK_BYTES = 2 * 1024 * 1024
-"""The stack size per thread. `votequorum_dispatch` needs 1 MB, and unused stack costs no memory."""
+"""The stack size per thread. Unused stack costs no memory."""
 _WATCHDOG_PING_SECONDS = 1.0
 """The minimum time between keep-alive pings to systemd."""
 _STARTUP_POLL_SECONDS = 0.25
@@ -222,7 +222,7 @@ class Agent:
         self._imds_poller = ImdsPoller(store, settings, metadata, arbiter)
         # The source polls Pacemaker for the state of the cluster, and runs Pacemaker commands.
         self._source: RoleSource = PacemakerSource(
-            store, settings, environment.pacemaker, reporter=self._reporter, clock=self._clock
+            store, settings, environment.pacemaker, clock=self._clock
         )
 
         handler = RequestHandler(

@@ -319,8 +319,6 @@ class Reporter:
             corosync_cluster=snapshot.services.cluster_name,
             # The resources whose IP is moved by another resource agent, such as `awseip`.
             externally_managed=snapshot.resources.externally_managed,
-            # This node's request for the arbiter's vote, if the arbiter is the quorum device.
-            ballot=report_rules.get_current_ballot(snapshot),
         )
 
     def _build_resource_state(

@@ -23,12 +23,9 @@ from eip_contract.report import MissingService, ReasonCode
 from eip_contract.service import ServiceStatus
 from eip_contract.state import UNKNOWN_NODE, AddressStatus, ClusterStatus, NodeStatus
 from eip_contract.validation import NAME_PATTERN
-from eip_contract.vote import Ballot
 
 NEVER = float("-inf")
 """The time of an event that has not happened. It is earlier than every other time."""
-VOTE_PENDING = "open"
-"""The `QuorumVote.state` while Corosync has to wait for the arbiter's decision."""
 
 
 class Grant(NamedTuple):
@@ -201,7 +198,6 @@ class ClusterView:
         error: A message that explains why `state` is `unknown`.
         health_problems: Messages that explain why Pacemaker considers this node unhealthy.
         is_in_transition: Whether Pacemaker is starting, stopping, promoting or moving any resource.
-        has_services: Whether this node runs any resource that its peer could start too.
         membership: The cluster's nodes and quorum.
         resources: The cluster's resources.
         may_fence: False if fencing is known to be disabled, or if the poll has failed.
@@ -214,7 +210,6 @@ class ClusterView:
     error: str = ""
     health_problems: tuple[str, ...] = ()
     is_in_transition: bool = False
-    has_services: bool = False
     membership: Membership = Membership()
     resources: ResourceStatus = ResourceStatus()
     may_fence: bool = False
@@ -467,25 +462,6 @@ class Services:
 
 
 @dataclass(frozen=True)
-class QuorumVote:
-    """The vote that the agent casts in Corosync when the arbiter is the quorum device.
-
-    Attributes:
-        ballot: This node's request for the arbiter's vote, which is sent in its reports. None if
-            the quorum device is not configured.
-        state: `VOTE_PENDING` while Corosync has to wait for the arbiter. Otherwise, the arbiter's
-            reply to the ballot (see `eip_contract.vote`), or "" if there is no reply.
-        is_cast: Whether the quorum device currently votes for this node's partition.
-        updated_at: When the quorum device's thread last confirmed these values.
-    """
-
-    ballot: Ballot | None = None
-    state: str = ""
-    is_cast: bool = False
-    updated_at: float = NEVER
-
-
-@dataclass(frozen=True)
 class CallErrors:
     """The error messages of the agent's recurring calls. Each is empty while its calls succeed.
 
@@ -558,7 +534,6 @@ class NodeState:
         imds: The public IPs according to the instance metadata service.
         services: The resources that belong with each floating IP, and whether they run here.
         forecast: The predictions of Pacemaker's scheduler.
-        quorum_vote: The quorum device's vote.
         errors: The errors of the calls to Pacemaker and the arbiter.
         last_actions: The resource agent's last action, by resource.
         pending_cleanups: The resources whose start the daemon refused, or whose IP it found lost.
@@ -577,7 +552,6 @@ class NodeState:
     imds: ImdsView = ImdsView()
     services: Services = Services()
     forecast: Forecast = Forecast()
-    quorum_vote: QuorumVote = QuorumVote()
     errors: CallErrors = CallErrors()
     last_actions: Mapping[str, LastAction] = dataclasses.field(default_factory=dict)
     pending_cleanups: frozenset[str] = frozenset()

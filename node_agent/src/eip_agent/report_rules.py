@@ -10,7 +10,6 @@ Terms:
         learns its state only by polling Pacemaker.
     suspect: A peer with which this node has lost contact.
     placement: A prediction by Pacemaker's scheduler of where a resource could run.
-    ballot: The part of a report that concerns the arbiter's vote as a Corosync quorum device.
 """
 
 from __future__ import annotations
@@ -23,10 +22,9 @@ from eip_contract.report import MissingService, NodeReport, ReasonCode, Resource
 from eip_contract.service import MAX_SERVICE_ENTRIES, ServiceStatus, keep_valid_name
 from eip_contract.state import SETTLED, AddressStatus
 from eip_contract.validation import NAME_PATTERN, SUBJECT_PATTERN
-from eip_contract.vote import LEASE_MS, Ballot
 
 from eip_agent.config import Settings
-from eip_agent.node_state import NEVER, VOTE_PENDING, NodeState, Placement
+from eip_agent.node_state import NEVER, NodeState, Placement
 from eip_agent.ownership import (
     MANAGED_STATES,
     SETTLED_STATES,
@@ -39,8 +37,6 @@ NEW_CLAIM_SECONDS = 30.0
 """Up to this age, a pending claim is repeated at the shortest interval, `claim_seconds`."""
 RECENT_CLAIM_SECONDS = 300.0
 """Up to this age, a pending claim is repeated at least every `fast_report_seconds`."""
-LEASE_RENEWAL_SECONDS = 4.0
-"""The report interval of a lone node. Its vote then outlasts 15 seconds without AWS."""
 DELIVERY_SECONDS = 3.0
 """The time allowed for a report to reach the arbiter. Delivery usually takes under 0.5 seconds."""
 PLACEMENT_MAX_AGE_SECONDS = 600.0
@@ -117,15 +113,10 @@ def choose_report_interval(
     `suspects` names the peers with which this node has lost contact. `pending_claims` lists the
     resources that wait for their floating IP. `claim_age_seconds` is the shortest of those waits.
     """
-    # Report most often while Corosync or a new claim is waiting for the arbiter's decision.
-    if snapshot.quorum_vote.state == VOTE_PENDING or (
-        pending_claims and claim_age_seconds < NEW_CLAIM_SECONDS
-    ):
+    # Report most often while a new claim is waiting for the arbiter's decision.
+    if pending_claims and claim_age_seconds < NEW_CLAIM_SECONDS:
         return settings.claim_seconds
-    is_lone_voter = _is_lone_voter(snapshot)
-    if (_needs_quorum_vote(snapshot) and not is_lone_voter) or (
-        pending_claims and claim_age_seconds < RECENT_CLAIM_SECONDS
-    ):
+    if pending_claims and claim_age_seconds < RECENT_CLAIM_SECONDS:
         return settings.fast_report_seconds
     # A node that cannot poll the cluster may be in a partition without knowing it. The arbiter then
     # expects a report every second as proof that the node is alive.
@@ -139,21 +130,17 @@ def choose_report_interval(
     )
     if _has_contested_or_moving_ip(snapshot) or is_state_uncertain or is_resource_down:
         return settings.fast_report_seconds
-    # A lost peer cannot take an IP from the node that has the vote, so only the lease matters.
-    if is_lone_voter:
-        return min(LEASE_RENEWAL_SECONDS, settings.report_seconds)
     return settings.fast_report_seconds if suspects else settings.report_seconds
 
 
 def is_urgent(snapshot: NodeState, report: NodeReport) -> bool:
-    """Return True if this report can decide which node gets a floating IP or the quorum vote."""
+    """Return True if this report can decide which node gets a floating IP."""
     # A release means that a resource has stopped here, so another node may take its IP.
     is_release = report.cause == "release"
     return (
         report.opens_challenge  # A peer is lost, or a resource waits for its floating IP.
         or is_release
         or _has_contested_or_moving_ip(snapshot)
-        or _needs_quorum_vote(snapshot)
     )
 
 
@@ -178,32 +165,6 @@ def _has_contested_or_moving_ip(snapshot: NodeState) -> bool:
         for address in addresses
         if address.holder == snapshot.instance_id
     )
-
-
-def get_current_ballot(snapshot: NodeState) -> Ballot | None:
-    """Return the ballot: the part of a report that asks for the arbiter's quorum vote.
-
-    Return None if the quorum device is not running on this node. Return an empty ballot if the
-    device has not updated its ballot for `LEASE_MS`, because Corosync has stopped counting the
-    device's vote by then.
-    """
-    vote = snapshot.quorum_vote
-    if vote.ballot and snapshot.now - vote.updated_at >= LEASE_MS / 1000:
-        return Ballot()
-    return vote.ballot
-
-
-def _needs_quorum_vote(snapshot: NodeState) -> bool:
-    """Return True if this node must keep reporting in order to have the arbiter's quorum vote."""
-    ballot = get_current_ballot(snapshot)
-    return ballot is not None and ballot.needs_vote
-
-
-def _is_lone_voter(snapshot: NodeState) -> bool:
-    """Return True if this node has the vote, its renewals succeed, and no peer requests it."""
-    ballot, status = snapshot.quorum_vote.ballot, snapshot.arbiter.status
-    is_renewing = ballot and ballot.is_casting and not ballot.reconnected
-    return bool(is_renewing and status and status.votes.keys() == {snapshot.instance_id})
 
 
 def is_arbiter_receiving(snapshot: NodeState, settings: Settings) -> bool:
@@ -361,7 +322,6 @@ def extract_significant_fields(report: NodeReport) -> tuple[object, ...]:
         report.peers,
         tuple(report.fencing.items()),
         report.externally_managed,  # The resources whose IP is moved by another resource agent.
-        report.ballot and report.ballot._replace(ring_age_ms=0),
         report.next_report_within_ms,
     )
 

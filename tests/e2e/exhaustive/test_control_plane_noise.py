@@ -1,4 +1,4 @@
-"""Decisions, votes, problems, remediations and alerts do not depend on the text of any message.
+"""Decisions, problems, remediations and alerts do not depend on the text of any message.
 
 Each test compares the structured results of a normal run with those of a run with noise. It also
 checks that the results vary between situations and that the noise reached the relevant records.
@@ -17,15 +17,12 @@ from eip_arbiter.api.queries import format_summary
 from eip_arbiter.aws.fleet_store import decode_check_result, encode_check_result
 from eip_arbiter.decision import decide
 from eip_arbiter.decision.models import ClusterState, FailoverRequest, Update
-from eip_arbiter.decision.quorum_device import decide_vote
 from eip_arbiter.health.models import CheckResult
 from eip_arbiter.reconciler.alerts import update_alerts
 from eip_contract.report import ReasonCode, RequestProgress
-from eip_contract.vote import GRANTED, RECALLED, Vote
 
-from tests.support.builders import N1, N2, NOW, POLICY, address, snapshot, standing_by
+from tests.support.builders import N1, N2, NOW, POLICY, address, snapshot
 from tests.support.noise import VARIANTS, Noise, rebuild, strip_text
-from tests.unit.decision import test_quorum_device as votes_examples
 from tests.unit.health import test_problems as problem_examples
 from tests.unit.health.test_problems import CHECKER, LOST_N1, n1, n2
 from tests.unit.rules.scenarios import load_scenarios
@@ -100,39 +97,6 @@ def test_failback_after_a_failover_request_is_unchanged_by_noise(noise: Noise) -
     }
     assert failback_targets == {"completed": None, "failed": N1}
     assert_unchanged(compute_request_ends, noise, "RequestEnd", "RequestProgress")
-
-
-def build_partition(**reason: Any) -> ClusterState:
-    """Return a partition whose active node has the quorum vote but cannot run the service."""
-    active = standing_by(1, could_run=False, ballot=votes_examples.ALONE, **reason)
-    votes = {N1: Vote(GRANTED, 12, 0, NOW - 60_000)}
-    return replace(snapshot(active, votes_examples.vote_requester()), votes=votes)
-
-
-def compute_votes() -> dict[str, Any]:
-    states = {name: case[0] for name, case in votes_examples.CASES.items()}
-    states |= {str(code): build_partition(reason_code=code) for code in CODES}
-    results = {name: decide_vote(rebuild(state), POLICY, NOW) for name, state in states.items()}
-    return {
-        name: result and (dict(result.votes), result.read_set, result.message is None)
-        for name, result in results.items()
-    }
-
-
-def test_quorum_votes_are_unchanged_by_noise(noise: Noise) -> None:
-    baseline = get_baseline(compute_votes)
-    recalled = [code for code in CODES if baseline[str(code)][0][N1].state == RECALLED]
-    assert set(recalled) == {
-        ReasonCode.NODE_SHUTDOWN,
-        ReasonCode.NODE_UNHEALTHY,
-        ReasonCode.RESOURCE_FAILED,
-        ReasonCode.AGENT_MISSING,
-        ReasonCode.INTERFACE_MISSING,
-        ReasonCode.BANNED_BY_COMMAND,
-        ReasonCode.DEPENDENCY_BANNED_BY_COMMAND,
-        ReasonCode.BANNED_BY_CONSTRAINT,
-    }
-    assert_unchanged(compute_votes, noise, "ResourceState", "VoteDecision")
 
 
 def list_example_clusters() -> Iterator[tuple[str, ClusterState, CheckResult]]:

@@ -143,7 +143,7 @@ def test_upgrade_is_refused_while_a_health_setting_exists(
     assert (manifest.stat().st_ctime_ns, machine.pop_systemctl_calls()) == (changed_at, [])
 
 
-def test_removal_is_refused_while_resource_runs_or_quorum_device_is_configured(
+def test_removal_is_refused_while_resource_runs(
     machine: OverlayContainer, manager: str, packages: Packages
 ) -> None:
     install(machine, manager, packages)
@@ -156,13 +156,6 @@ def test_removal_is_refused_while_resource_runs_or_quorum_device_is_configured(
     assert "Move the resource to another node first" in refused.stderr
     machine.run("eip-agent", "status", "--help")
     state_file.unlink()
-
-    conf = machine.path("/etc/corosync/corosync.conf")
-    conf.write_text("quorum {\n\tdevice {\n\t\tmodel: eip_arbiter\n\t}\n}\n")
-    refused = machine.run(*command, check=False)
-    assert refused.returncode != 0
-    assert "--quorum-device off" in refused.stderr
-    conf.write_text("# model: eip_arbiter\n")
     machine.run(*command)
 
 

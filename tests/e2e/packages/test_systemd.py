@@ -11,8 +11,6 @@ import time
 from collections.abc import Iterator
 
 import pytest
-from eip_agent.tools.doctor.cluster import QDEVICE_UNIT_PATH
-from eip_agent.tools.setup.quorum_device import PLACEHOLDER_UNIT
 from eip_arbiter_cli import installer
 
 from tests import ROOT
@@ -36,32 +34,6 @@ INSTANCE_METADATA = {
     "secret_access_key": "SK",
     "public_ips": {},
 }
-
-SINGLE_NODE_CONFIG = """totem {
-  version: 2
-  cluster_name: web
-}
-system {
-  sched_rr: no
-  move_to_root_cgroup: no
-  allow_knet_handle_fallback: yes
-}
-nodelist {
-  node {
-    name: n1
-    nodeid: 1
-    ring0_addr: 10.99.0.1
-  }
-}
-quorum {
-  provider: corosync_votequorum
-  device {
-    model: eip_arbiter
-    votes: 1
-    sync_timeout: 3000
-  }
-}
-"""
 
 
 @pytest.fixture(scope="module")
@@ -171,38 +143,6 @@ def test_agent_reports_within_the_unit_sandbox(machine: SystemdContainer) -> Non
     log = machine.run("journalctl", "-u", "eip-agent", "-o", "cat").stdout
     assert "Corosync library unavailable" not in log
     assert "Traceback" not in log
-
-
-def test_quorum_device_votes_within_the_unit_sandbox(machine: SystemdContainer) -> None:
-    """In a single-node cluster, the quorum device votes without contacting the arbiter."""
-    machine.run("hostname", "n1")  # Otherwise, Corosync would wait for DNS to identify the node.
-    machine.run("sh", "-c", "echo 10.99.0.1 n1 >> /etc/hosts")
-    machine.path("/etc/corosync/corosync.conf").write_text(SINGLE_NODE_CONFIG)
-    for unit in ("pacemaker", "corosync"):
-        machine.run("systemctl", "restart", unit)
-        for _ in range(150):
-            if " A,V," in (quorum := machine.run("corosync-quorumtool", check=False).stdout):
-                break
-            time.sleep(0.2)
-        assert " A,V," in quorum, machine.run("journalctl", "-u", "eip-agent").stdout
-    machine.run("systemctl", "stop", "corosync")
-    machine.path("/etc/corosync/corosync.conf").unlink()
-    assert get_unit_property(machine, "NRestarts") == "0"
-
-
-def test_pcs_starts_and_stops_node_with_quorum_device(machine: SystemdContainer) -> None:
-    """Pcs starts corosync-qdevice before Pacemaker, whichever device model is configured."""
-    machine.run("hostname", "n1")
-    machine.run("sh", "-c", "echo 10.99.0.1 n1 >> /etc/hosts")
-    machine.path("/etc/corosync/corosync.conf").write_text(SINGLE_NODE_CONFIG)
-    assert "corosync-qdevice" in machine.run("pcs", "cluster", "start", check=False).stderr
-    machine.path(QDEVICE_UNIT_PATH).write_text(PLACEHOLDER_UNIT)
-    for action in ("enable", "disable", "start"):
-        machine.run("pcs", "cluster", action)
-    assert get_unit_property(machine, "ActiveState", "pacemaker") == "active"
-    machine.run("pcs", "cluster", "stop", "--force")
-    assert get_unit_property(machine, "ActiveState", "corosync") == "inactive"
-    machine.path("/etc/corosync/corosync.conf").unlink()
 
 
 def test_upgrade_restarts_agent_and_purge_stops_it(machine: SystemdContainer) -> None:

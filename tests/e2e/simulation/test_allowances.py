@@ -53,8 +53,7 @@ def test_check_reads_no_number_from_the_product(module: Path) -> None:
 
 def test_every_allowance_in_the_table_is_granted_by_a_check() -> None:
     lab = HERE.parents[1] / "tools/lab"
-    files = [*CHECK_MODULES, HERE / "test_quorum_device.py"]
-    files += [path for path in lab.rglob("*.py") if path.name != "limits.py"]
+    files = [*CHECK_MODULES, *(path for path in lab.rglob("*.py") if path.name != "limits.py")]
     granted = {name for file in files for name in re.findall(r"Allowance\.(\w+)", file.read_text())}
     assert granted == set(Allowance.__members__)
 

@@ -16,14 +16,12 @@ import pytest
 from eip_contract.report import NodeReport, ResourceState
 
 from tests import ROOT
-from tests.simulation.faults.basic_faults import disconnect_pairs
 from tests.simulation.faults.schedules import Fault
 from tests.simulation.invariants import operators, queries
 from tests.simulation.model.ec2 import AssociationChange
 from tests.simulation.model.lambda_runtime import Invocation
 from tests.simulation.model.node import Node
 from tests.simulation.model.routes import RouteChange
-from tests.simulation.model.votequorum import Votequorum
 from tests.simulation.product import Address, ClusterState, Committed, Phase
 from tests.simulation.scripted_run import ScriptedRun
 from tests.simulation.setups import Overlay
@@ -403,35 +401,6 @@ def change_term_on_replayed_report(run: FaultyRun) -> None:
     term = run.term + 1
     run.region.deliver = lambda *_: run.overwrite_address(term=term)  # type: ignore[method-assign]
     run.finish()
-
-
-# The quorum device.
-
-
-def partition_with_vote(run: FaultyRun) -> list[Votequorum]:
-    """Separate the nodes, and return the quorum services of the loser and of the winner."""
-    run.world.loop.run_until(run.observer.now + 45)  # A new table gives no vote.
-    disconnect_pairs(run.cluster, [("n1", "n2")])
-    run.world.loop.run_until(run.observer.now + 20)
-    assert not run.observer.violations
-    services = [node.votequorum for node in run.cluster.nodes if node.votequorum]
-    return sorted(services, key=lambda service: service.has_vote)
-
-
-@violates("one_vote_is_cast", "one_quorate_partition", has_quorum_device=True)
-def cast_vote_on_refused_node(run: FaultyRun) -> None:
-    loser, _ = partition_with_vote(run)
-    assert run.other.agent
-    run.other.agent.kill()
-    for _ in range(3):
-        loser.poll(cast_vote=True)
-        run.world.loop.run_until(run.observer.now + 5)
-
-
-@violates("vote_is_returned_after_stop", has_quorum_device=True)
-def return_vote_while_serving(run: FaultyRun) -> None:
-    _, winner = partition_with_vote(run)
-    winner.poll(cast_vote=False)
 
 
 @pytest.mark.parametrize("example", EXAMPLES)

@@ -137,7 +137,7 @@ def test_configured_constraint_refuses_a_failover_but_an_agents_ban_can_be_force
     report_prediction(cluster, local, **banned, reason_subject="location-eip-n2--INFINITY")
     with pytest.raises(RefusedError, match="change or delete the constraint"):
         local.request_failover(cluster, force=force, dry_run=True)
-    local.deliver(cluster.stands_by("n2", **banned, reason_subject="eip-arbiter-outvoted"))
+    local.deliver(cluster.stands_by("n2", **banned, reason_subject="eip-arbiter-merge-eip"))
     assert local.request_failover(cluster, force=True, dry_run=True)["outcome"] == "would-move"
 
 

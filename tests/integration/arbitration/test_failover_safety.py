@@ -8,14 +8,11 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Iterator
-from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
-from eip_contract.report import ReportRejected, Suspect
-from eip_contract.state import read_status
-from eip_contract.vote import REFUSED, Ballot
+from eip_contract.report import ReportRejected
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
@@ -201,44 +198,3 @@ def test_history_shows_a_failover_that_a_replica_has_not_received(
         local.deliver(local.time_out_n1(cluster))
         after = local.call_api(request)["entries"]
     assert len(after) > len(before)
-
-
-def test_vote_of_an_unreachable_node_moves_only_after_30_seconds(
-    cluster: Cluster, local: LocalArbiter
-) -> None:
-    """The node casts the vote for 20 s after its last report, and Corosync counts it 10 s more."""
-    partitioned = Ballot(ring=12, last_full_ring=8)
-
-    def nodes_with_the_vote(*, at_ms: int) -> list[str]:
-        report = cluster.stands_by("n2", lost=("n1",), ballot=partitioned)
-        local.now_ms = last_report_at_ms + at_ms
-        local.deliver(replace(report, suspects=(Suspect("n1", at_ms),)), after_seconds=0)
-        votes = read_status(cluster.item()).votes
-        voters = {instance for instance, vote in votes.items() if vote.state != REFUSED}
-        return [node for node in ("n1", "n2") if cluster.instance(node) in voters]
-
-    local.wait(30)  # A new table gives no vote.
-    local.deliver(cluster.runs("n1", lost=("n2",), ballot=partitioned, next_report_within_ms=1_000))
-    last_report_at_ms = local.now_ms
-    for at_ms in (1_000, 29_900):
-        assert nodes_with_the_vote(at_ms=at_ms) == ["n1"], at_ms
-    assert nodes_with_the_vote(at_ms=30_100) == ["n2"]
-
-
-def test_delayed_report_of_a_dead_node_does_not_extend_its_vote(
-    cluster: Cluster, local: LocalArbiter
-) -> None:
-    partitioned = Ballot(ring=12, last_full_ring=8)
-    local.wait(30)  # A new table gives no vote.
-    local.deliver(cluster.runs("n1", lost=("n2",), ballot=partitioned, next_report_within_ms=1_000))
-    died_at_ms = local.now_ms
-    delayed = cluster.runs("n1", lost=("n2",), ballot=partitioned, next_report_within_ms=1_000)
-    local.wait(20)
-    local.arbiter.on_report(delayed, died_at_ms)
-
-    for seconds, expected in ((1, "n1"), (8.9, "n1"), (0.2, "n2")):
-        local.wait(seconds)
-        report = cluster.stands_by("n2", lost=("n1",), ballot=partitioned)
-        suspect = Suspect("n1", local.now_ms - died_at_ms)
-        local.deliver(replace(report, suspects=(suspect,)), after_seconds=0)
-        assert cluster.snapshot.vote_holder == cluster.instance(expected)

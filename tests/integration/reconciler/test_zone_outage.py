@@ -21,7 +21,6 @@ from eip_arbiter.health.models import CheckResult
 from eip_arbiter.reconciler import loop
 from eip_arbiter_cli.__main__ import main
 from eip_arbiter_cli.client import ControlPlane, ExitCode
-from eip_contract.vote import Ballot
 
 from tests.support.builders import NOW, holding, snapshot, standing_by
 from tests.support.fake_region import Region
@@ -183,15 +182,6 @@ def test_emails_that_do_not_fit_into_one_run_are_sent_by_the_next(
     assert 0 < len(fleet.run(1)) < 40
     fleet.run(1)
     assert len(fleet.emails) == len(set(fleet.emails)) == 40
-
-
-def test_nodes_that_lose_only_the_quorum_device_share_one_alert(run_list: RunList) -> None:
-    fleet = Fleet(3)
-    fleet.fail(fleet.zones)
-    fleet.faults |= {(name, 1): {"ballot": Ballot(ring=1)} for name in fleet.zones}
-    assert fleet.run(4) == [OPENED.format(3)]
-    assert "Do not stop either node" in fleet.emails[0]
-    assert run_list(fleet)[1][-1].endswith(f"{ZONE_B}: 3.")
 
 
 def test_nodes_that_are_partitioned_but_still_report_share_one_alert() -> None:

@@ -12,7 +12,6 @@ import pytest
 from eip_arbiter.aws import codec as state_item
 from eip_arbiter.aws import fleet_store
 from eip_arbiter.aws.codec import Codec
-from eip_contract import state as keys
 
 from tests.support.local_reconciler import LocalReconciler
 
@@ -75,19 +74,16 @@ def test_state_item_is_read_when_a_newer_version_appended_values_to_its_lists() 
     report, address = next(iter(item["r"].values())), item["a"]["vip"]
     resource = next(iter(report["k"]))
     records: list[tuple[Document, str, list[Any]]] = [
-        (report, keys.BALLOT, [1, 1, 0, False, False, 3_000, 0]),
         (report, "o", ["ops-1", "done", ""]),
         (report["k"], resource, ["started", 5]),
         (report.setdefault("c", {}), resource, [True, "n1", "", 3, "group"]),
         (address.setdefault("an", {}), "i-1", ["split", 1, 2, 3]),
-        (item.setdefault(keys.VOTES, {}), "i-1", ["lent", 1, 0, 5, 0]),
     ]
     for parent, key, values in records:
         parent[key] = [*values, *extra]
 
     state = state_item.decode_state("web", item)
 
-    assert state.votes["i-1"].at_ms == 5
     assert state.addresses["vip"].replies["i-1"].at_ms == 3
     stored = next(node.report for node in state.nodes.values() if node.report)
     assert (stored.resources[resource].for_ms, stored.resources[resource].group) == (5, "group")

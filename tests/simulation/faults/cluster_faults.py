@@ -364,7 +364,7 @@ def inject_join(context: FaultContext) -> Undo | None:
 
 
 def inject_quorum_device(context: FaultContext) -> Undo | None:
-    """Add a quorum device to a two-node cluster, and remove it again in half of the cases."""
+    """Add corosync-qdevice to a two-node cluster, and remove it again in half of the cases."""
     pacemaker = context.cluster.pacemaker
     if pacemaker.configuration.device or len(pacemaker.configuration.names) > 2:
         return None

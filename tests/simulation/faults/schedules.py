@@ -6,7 +6,6 @@ seeds in regression tests depend on the order of the tables' entries, and on how
 
 from __future__ import annotations
 
-import itertools
 import random
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
@@ -55,7 +54,6 @@ NODE_FAULTS_DURING_MERGE = (
 BURST_PROBABILITY, BURST_SECONDS = 0.5, 4.0
 TARGETED_GAP_SECONDS = (50.0, 70.0)
 MAX_ADDED_FAULTS = 3
-LONE_SURVIVOR_SHARE = 0.25
 MAX_SERIAL_FAULT_SECONDS = 25.0
 TYPICAL_FAULTS = (
     "crash",
@@ -267,13 +265,6 @@ WITH_UNVERIFIED_INSTANCES = (
 )
 """The choices for runs with unverified instances."""
 
-AGAINST_THE_VOTER = (
-    *["aws_unreachable", "failover_request"] * 3, *["crash", "standby", "ban", "new_table"] * 2,
-    "red", "stop_instance", "stop_stack", "kill_corosync", "kill_pacemaker", "freeze",
-    "freeze_agent", "restart_agent", "aws_unreachable_for_all", "forged_counter", "node_clock",
-    "arbiter_clock",
-)  # fmt: skip
-"""The choices for faults that occur while one node has the quorum device's vote."""
 
 INJECTORS: dict[str, basic_faults.Injector] = {
     **{kind: injector for kind, (_, _, injector) in KINDS.items()},
@@ -340,26 +331,6 @@ def add_faults(
         added.append(replace(fault, kind=kind, at=at, seconds=seconds, amount=rng.random()))
     kept = [fault for fault in faults if not serial or fault not in chosen]
     return tuple(sorted([*kept, *added], key=lambda fault: fault.at))
-
-
-def schedule_lease_faults(rng: random.Random, *, begin: float, seconds: float) -> list[Fault]:
-    """Return a fault that separates two nodes, and up to three faults during the separation.
-
-    They last until `seconds` after the last one starts, except that a dead node boots earlier.
-    """
-    kinds = rng.sample(AGAINST_THE_VOTER, rng.randint(1, MAX_ADDED_FAULTS))
-    times = list(itertools.accumulate((rng.uniform(0.5, 25.0) for _ in kinds), initial=begin))
-    end = times[-1] + seconds
-    faults = [Fault("partition", begin, end - begin, 0, 0, 0.0)]
-    if rng.random() < LONE_SURVIVOR_SHARE:
-        faults.append(Fault("crash", begin, times[-1] - begin + rng.uniform(0.0, 15.0), 0, 1, 0.0))
-    for kind, at in zip(kinds, times[1:], strict=True):
-        # The first node is normally active, so it gets the vote.
-        node, amount = rng.choice((0, 0, 0, 1)), rng.random()
-        if kind == "failover_request":  # Most requests are forced, and name the other node.
-            node, amount = 1 - node, amount / 4
-        faults.append(Fault(kind, at, end - at, 0, node, amount))
-    return faults
 
 
 def schedule_merge(rng: random.Random, nodes: int, *, begin: float) -> list[Fault]:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from tests.simulation.invariants import liveness, queries, quorum
+from tests.simulation.invariants import liveness, queries
 from tools.lab.limits import Allowance, Limit
 
 if TYPE_CHECKING:
@@ -44,12 +44,7 @@ def is_eligible(observer: Observer, node: Node, resource: str) -> bool:
         and not any(node.tool_failures.values())
         and configuration.manages(resource)
         and not configuration.forbids(resource, node.name)
-        # If the arbiter is the quorum device, a lack of quorum is no excuse.
-        and (
-            configuration.arbiter_votes
-            or not configuration.requires_quorum
-            or pacemaker.quorate(partition)
-        )
+        and (not configuration.requires_quorum or pacemaker.quorate(partition))
         and not ec2.refused[node.interface_id]
         and not ec2.instances[node.instance_id].node.nofailover
         and not observer.is_paused(observer.get_cluster(node))
@@ -82,10 +77,6 @@ class DowntimeChecker:
     def _check_downtime(self) -> list[str]:
         observer, limit = self._observer, Limit.SERVICE_DURING_FAULTS.seconds
         since = max(self._since, observer.faults[-1].at)
-        delays = quorum.list_vote_delays(observer, self._cluster, since)
-        limit += observer.allowances.extra_seconds(
-            Allowance.VOTE_HANDOVER, Allowance.VOTE_HANDOVER in delays
-        )
         return ["missed"] if observer.now - since > limit else []
 
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from eip_contract.reply import IN_USE_ELSEWHERE, UNVERIFIED
 
-from tests.simulation.invariants import queries, quorum
+from tests.simulation.invariants import queries
 from tests.simulation.product import Phase, decide
 from tools.lab.limits import Allowance, AllowanceLedger, Limit
 
@@ -115,7 +115,6 @@ class RecoveryChecker:
         return (
             *(allowance for allowance, holds in conditions.items() if holds),
             *[Allowance.ROUTE_REPAIR] * reconciler_runs,
-            *quorum.list_vote_delays(observer, cluster, observer.now),
         )
 
     def _has_outdated_incarnation(self, node: Node) -> bool:
@@ -276,9 +275,6 @@ def explain_outage(observer: Observer, cluster: SimulatedCluster, resource: str)
     if snapshot and resource in snapshot.addresses:
         decision = decide(snapshot, resource, region.policy, region.clock_ms())
         yield f"the arbiter decides {decision.rule}: {decision.message}"
-    if snapshot and cluster.pacemaker.votequorum:
-        votes = {observer.node(id_).name: vote.state for id_, vote in snapshot.votes.items()}
-        yield f"the quorum device's responses are {votes}"
     if address.request:
         yield f"a failover request to {address.request.target} is pending"
     for node in cluster.nodes:

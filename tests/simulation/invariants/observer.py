@@ -106,12 +106,6 @@ class Observer:
     replaced_at: float = float("-inf")
     """When the state table was last replaced."""
 
-    vote_lent_at: dict[str, float] = field(default_factory=dict)
-    """When each instance last had the quorum device's vote, even if it died before casting it."""
-
-    unregistered_at: dict[str, float] = field(default_factory=dict)
-    """When each cluster was last unregistered (no IP in the table). Quorum device runs only."""
-
     planned_stops: dict[tuple[str, str], float] = field(default_factory=dict)
     """When Pacemaker last stopped a healthy resource, by instance ID and resource."""
 

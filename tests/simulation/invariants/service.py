@@ -278,7 +278,6 @@ def _must_leave_node(node: Node, resource: str) -> bool:
         or (move_ban is not None and move_ban.target != node.name)
         or preferred not in (None, node.name)
         or banned == node.name
-        or peer.is_outvoted
         or (pacemaker.configuration.requires_quorum and not pacemaker.quorate(partition))
     )
 

@@ -18,7 +18,6 @@ from tests.simulation.model.clock import EPOCH_SECONDS, Process
 from tests.simulation.model.fake_aws import FakeArbiterClient, FakeMetadataService
 from tests.simulation.model.fake_machine import FakeServer, FakeSystem
 from tests.simulation.model.fake_tools import FakeController, FakeLinks, FakeTools
-from tests.simulation.model.fake_votequorum import FakeLibrary
 from tests.simulation.product import Agent, Environment, Identity, PacemakerEnvironment, Settings
 
 if TYPE_CHECKING:
@@ -42,8 +41,6 @@ class AgentProcess:
         self.node, self.loop = node, node.loop
         self.process = Process(f"{node.key} agent {node.incarnation}", node.clock_offset)
         self.process.log = node.log
-        if node.votequorum:
-            self.process.libvotequorum = FakeLibrary(node.votequorum)
         self.waiting: list[Callable[[str], None]] = []
         self.settings = Settings(
             cluster_id=node.cluster_id,
@@ -89,7 +86,6 @@ class AgentProcess:
                 read_services=tools.read_services,
                 predict=tools.predict,
                 links=FakeLinks(node),
-                quorum_device_nodes=lambda: 2 if node.votequorum else 0,
             ),
         )
 

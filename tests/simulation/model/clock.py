@@ -31,7 +31,6 @@ class Process:
         "backlog",
         "clock_offset",
         "frozen",
-        "libvotequorum",
         "log",
         "name",
         "tasks",
@@ -44,7 +43,6 @@ class Process:
         self.clock_offset = clock_offset
         self.tasks: list[Task] = []
         self.log: Callable[[str], None] | None = None
-        self.libvotequorum: Any = None
 
     def kill(self) -> None:
         """End the process immediately."""

@@ -24,9 +24,7 @@ class Configuration:
         third_party: Resources that use a resource agent other than `eip`.
         group: Empty, or two resources. The second starts after the first, on the same node.
         blocks_group: True if the group itself has `multiple-active=block`, as `setup` configures.
-        device: True if the cluster has a quorum device.
-        arbiter_votes: True if that device is the arbiter. Otherwise, it is an ideal `qnetd`. With
-            the arbiter, `no-quorum-policy` is `freeze` unless `stops_without_quorum` is set.
+        device: True if the cluster uses corosync-qdevice, with a `qnetd` that never fails.
         runs_on_unhealthy_nodes: True if the resources have `allow-unhealthy-nodes`.
         absent: Resources that are not configured yet.
         unhealthy: Nodes that fail a health check, with `node-health-strategy=migrate-on-red`.
@@ -42,7 +40,6 @@ class Configuration:
     blocks_group: bool = True
 
     device: bool = False
-    arbiter_votes: bool = False
     runs_on_unhealthy_nodes: bool = False
     disabled: set[str] = field(default_factory=set)
     absent: set[str] = field(default_factory=set)

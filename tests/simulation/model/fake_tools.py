@@ -189,8 +189,6 @@ class FakeTools:
             return NO_SUCH_OBJECT, "attribute does not exist"
         peer = self._node.peer
         peer.attribute = (peer.generation, arguments[arguments.index("--update") + 1])
-        if self._node.votequorum:  # A constraint depends on the attribute.
-            self._node.cluster.schedule(peer.partition)
         return 0, ""
 
     def _cibadmin(self, arguments: list[str]) -> tuple[int, str]:

@@ -264,8 +264,6 @@ _VERSIONED_FIELDS = (
     "paused_by",
     "replaced_pause",
     "membership",
-    "votes",
-    "votes_known_since_ms",
     "tombstones",
 )
 

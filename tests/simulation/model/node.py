@@ -48,7 +48,6 @@ class Node:
         self.key = f"{cluster_id}/{peer.name}"
         self.zone = f"zone-{'abc'[peer.number % 3]}"
         self.resources = tuple(peer.resources)
-        self.votequorum = cluster.votequorum.get(peer.name)
         self._log = log
         self.incarnation = 0
         self.clock_offset = 0.0

@@ -9,8 +9,6 @@ from tests.simulation.model.clock import Process
 from tools.lab.simulated.constraints import Ban, MergeBans
 from tools.lab.simulated.plan import Role
 
-OUTVOTED = "outvoted"
-
 
 @dataclass
 class LocalResource:
@@ -93,11 +91,6 @@ class Peer:
         """The generation that set the transient instance ID attribute, and its value."""
         self.partition = Partition((name,), name, 0.0, Cib())
         self.resources = {resource: LocalResource() for resource in resources}
-
-    @property
-    def is_outvoted(self) -> bool:
-        """True if the quorum device's constraint bans all resources from this node."""
-        return self.attribute == (self.generation, OUTVOTED)
 
 
 def state_of(local: LocalResource) -> str:

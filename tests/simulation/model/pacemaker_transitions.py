@@ -15,19 +15,11 @@ from tests.simulation.model.pacemaker_state import (
     is_busy,
     merge_cibs,
 )
-from tests.simulation.model.votequorum import (
-    FREEZE_SYNC_SECONDS,
-    STOP_SYNC_SECONDS,
-    DeviceCorosync,
-    Votequorum,
-)
 from tools.lab.simulated.constraints import Ban
 from tools.lab.simulated.plan import Member as PlanMember
 from tools.lab.simulated.plan import Role, Step, next_step
 
 DC_DEADTIME_SECONDS = 2.0
-LATE_QUORUM_SECONDS = 5.0
-"""How long Pacemaker waits for more nodes after it gains quorum."""
 MONITOR_SECONDS = 10.0
 OPERATION_SECONDS = 20.0
 
@@ -67,19 +59,6 @@ class Transitions:
             token_seconds=token_seconds,
             on_membership=self._on_membership,  # type: ignore[arg-type]
         )
-        self.votequorum: dict[str, Votequorum] = {}
-        if configuration.arbiter_votes:
-            stops = configuration.stops_without_quorum
-            self.corosync = corosync = DeviceCorosync(
-                loop,
-                rng,
-                list(self.peers.values())[:2],
-                sync_seconds=STOP_SYNC_SECONDS if stops else FREEZE_SYNC_SECONDS,
-                on_quorum=self._on_quorum,
-                token_seconds=token_seconds,
-                on_membership=self._on_membership,
-            )
-            self.votequorum = corosync.services
 
     @property
     def now(self) -> float:
@@ -88,8 +67,6 @@ class Transitions:
 
     def quorate(self, partition: Partition) -> bool:
         """Return True if a partition has quorum. In two-node mode, both partitions do."""
-        if self.votequorum:
-            return any(service.is_quorate for service in self._list_services(partition))
         size, votes, mode = (
             len(self.configuration.names),
             len(partition.members),
@@ -98,20 +75,6 @@ class Transitions:
         if mode == "device":
             return 2 * (votes + (partition is self._choose_device_partition())) > size + 1
         return mode == "two_node" or 2 * votes > size
-
-    def _list_services(self, partition: Partition) -> list[Votequorum]:
-        return [each for each in self.votequorum.values() if each.peer.partition is partition]
-
-    def _on_quorum(self, peer: Peer) -> None:
-        for delay in (0.0, LATE_QUORUM_SECONDS):
-            self._loop.at(delay, lambda: self.schedule(peer.partition))
-
-    def _may_start(self, peer: Peer) -> bool:
-        """Return False if a node lacks the arbiter's vote, or has only just gained quorum by it."""
-        service = self.votequorum.get(peer.name)
-        return service is None or (
-            service.is_quorate and self.now >= service.late_quorum_at + LATE_QUORUM_SECONDS
-        )
 
     def _choose_device_partition(self) -> Partition | None:
         """Return the partition with the device's vote: the largest, then by lowest node ID."""
@@ -205,8 +168,6 @@ class Transitions:
         """Start the next operations in a partition, if its DC is ready."""
         if self._loop.now < partition.ready_at or not self._is_dc_running(partition):
             return
-        if any(service.is_syncing for service in self._list_services(partition)):
-            return
         peers = [self.peers[name] for name in partition.members]
         peers = [p for p in peers if p.partition is partition and not p.left_cleanly]
         if not self._finish_joins(partition, peers) or not self._probe_new_nodes(peers):
@@ -291,7 +252,7 @@ class Transitions:
             failed = (name, peer.name) in partition.cib.failures
             return not (banned or failed or self.configuration.forbids(name, peer.name))
 
-        allowed = [peer for peer in peers if may_run(peer, resource) and not peer.is_outvoted]
+        allowed = [peer for peer in peers if may_run(peer, resource)]
         if not self.configuration.group:
             return allowed
         first, second = self.configuration.group
@@ -317,8 +278,6 @@ class Transitions:
         if self.is_blocked(peer.partition, resource):
             return  # A blocked member also keeps the earlier members of its group from stopping.
         if local.busy or peer.stack != "up" or not peer.process.alive:
-            return
-        if step.operation == "start" and not self._may_start(peer):
             return
         self._set_role(local, "Starting" if step.operation == "start" else "Stopping")
         local.busy = True

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from tests.simulation.model.configuration import GROUP
-from tests.simulation.model.pacemaker_state import OUTVOTED, Peer, state_of
+from tests.simulation.model.pacemaker_state import Peer, state_of
 from tests.simulation.product import (
     UNREACHABLE_SUFFIX,
     ClusterView,
@@ -74,20 +74,12 @@ def build_view(cluster: Transitions, peer: Peer) -> ClusterView:
             for name in partition.members
             for resource in peer.resources
         ),
-        # Only the quorum device reads this field.
-        has_services=cluster.configuration.arbiter_votes
-        and any(
-            local.role != "Stopped" and (local.failed or cluster.configuration.manages(resource))
-            for resource, local in peer.resources.items()
-        ),
         health_problems=HEALTH_PROBLEMS if cluster.configuration.unhealthy[peer.name] > 0 else (),
         membership=NodeMembership(
             dc=partition.dc,
             quorate=cluster.quorate(partition),
             members=partition.members,
-            instance_ids=tuple(
-                value.partition("@")[0] for value in attributes.values() if value != OUTVOTED
-            ),
+            instance_ids=tuple(value.partition("@")[0] for value in attributes.values()),
             reporting=frozenset(
                 name for name, value in attributes.items() if not value.endswith(UNREACHABLE_SUFFIX)
             ),

@@ -155,7 +155,7 @@ def build_request_handler(
     reporter: Any = SimpleNamespace(
         next_report_number=(1, 1), tick=lambda: 1.0, flush=lambda _seconds: None
     )
-    source = PacemakerSource(store, Settings(), MagicMock(), reporter=reporter, clock=AwsClock())
+    source = PacemakerSource(store, Settings(), MagicMock(), clock=AwsClock())
     source._cleanup = cleanup  # noqa: SLF001 - the test inspects the cleanup
     return RequestHandler(
         store,

@@ -16,7 +16,6 @@ from tests import ROOT
 from tools.lab.emulator.journal import Reroute
 from tools.lab.emulator.overlays import Overlay, as_moves
 from tools.lab.random_faults.pacemaker_log import NO_RESULT, PacemakerLogs, parse_operations
-from tools.lab.random_faults.quorum_device import parse_quorate_alone
 from tools.lab.random_faults.recorder import find_completed_moves, find_route_mismatches
 
 TIME = "Jan 05 10:00:00.000"
@@ -63,27 +62,6 @@ def test_log_reader_returns_only_new_and_complete_lines(tmp_path: Path) -> None:
     assert logs.read_new_operations("eip") == []
     path.write_text(f"{LINES[1]}\n{LINES[2]}\n")
     assert [(op.action, op.rc) for op in logs.read_new_operations("eip")] == [("start", None)]
-
-
-def test_node_is_quorate_alone_only_as_sole_member_of_the_primary_component() -> None:
-    messages = [
-        "This node is within the primary component",
-        "Members[2]: 1 2",
-        "Sync members[1]: 1",
-        "Members[1]: 1",
-        "This node is within the non-primary component",
-        "Members[1]: 1",
-    ]
-    log = "\n".join(f"{TIME} notice  [QUORUM] {message}" for message in messages)
-    assert [is_alone for _, is_alone in parse_quorate_alone(log)] == [False, True, False]
-    with_wait = parse_quorate_alone(log, include_wait=True)
-    assert [is_alone for _, is_alone in with_wait] == [False, True, True, False]
-
-
-def test_quorum_events_with_the_same_timestamp_keep_their_order() -> None:
-    times = [at for at, _ in parse_quorate_alone(f"{TIME} notice  [QUORUM] Members[1]: 1\n" * 50)]
-    assert len(times) == 50
-    assert times == sorted(times)
 
 
 def route(at: float, table: str, target: str, destination: str = "10.99.0.10/32") -> Reroute:

@@ -6,9 +6,7 @@ Every example starts at time 0 with the IP on n1 in term 4.
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
 from dataclasses import asdict, replace
-from math import inf
 from typing import Any
 
 import pytest
@@ -25,11 +23,9 @@ from tools.lab.random_faults.record import (
     InjectedFault,
     Move,
     Operation,
-    QuorumRecord,
     RunRecord,
-    Span,
 )
-from tools.lab.random_faults.report import build_json_report, format_summary
+from tools.lab.random_faults.report import build_json_report
 
 
 def fault(name: str, node: str = "", seconds: float = 8, at: float = 0) -> InjectedFault:
@@ -105,48 +101,14 @@ def restart_second_ip(refused_at: float, *other_faults: InjectedFault) -> RunRec
     return build_run_without_move(*faults, operations=refused, other_ips=(second_ip,))
 
 
-def add_quorum(
-    record: RunRecord,
-    n1_stops_at: float = inf,
-    *,
-    n2_starts_at: float | None = None,
-    policy: str = "freeze",
-    quorate: Sequence[str] = ("n2",),
-    quorate_at: float = 2.5,
-) -> RunRecord:
-    """Add when the database stops on n1 and starts on n2, and which nodes have quorum alone."""
-    database = [Span("n1", -60, n1_stops_at)]
-    if n2_starts_at is not None:
-        database.append(Span("n2", n2_starts_at, inf))
-    quorate_alone = tuple(Span(node, quorate_at, 20) for node in quorate)
-    quorum = QuorumRecord(policy, tuple(database), quorate_alone, quorate_alone)
-    return replace(record, final=replace(record.final, recovery_seconds=20.0), quorum=quorum)
-
-
-def build_overlapping_run(
-    *faults: InjectedFault, until: float, policy: str = "freeze"
-) -> RunRecord:
-    """Build a failover in which the database runs on both nodes from time 3 to `until`."""
-    return add_quorum(fail_over(*faults), until, n2_starts_at=3, policy=policy)
-
-
-def wait_for_vote(seconds: float, policy: str, *other_faults: InjectedFault) -> RunRecord:
-    """Build a partition in which n1 gets the vote, and n2 keeps its previous quorum for a while."""
-    voter, waiting = Span("n1", 2, 20), Span("n2", 2, 2 + seconds)
-    quorum = QuorumRecord(policy, (Span("n1", -60, inf),), (voter,), (voter, waiting))
-    return build_run_without_move(LONG_PARTITION, *other_faults, quorum=quorum)
-
-
 THREE_NODES = ("n1", "n2", "n3")
 PARTITION = fault("partition", "n1")
 STANDBY_PARTITION = fault("partition", "n2")
 LONG_PARTITION = fault("partition", "n2", 20)
-N1_LOSES_AWS = fault("aws_blackhole", "n1", 14)
 AWS_OUTAGE = fault("aws_blackhole_all")
 POWER_LOSS = fault("power_loss", "n1")
 LONG_POWER_LOSS = fault("power_loss", "n1", 16)
 FREEZE = fault("freeze", "n1")
-PACEMAKER_CRASH = fault("kill_pacemaker", "n1", 2)
 ERROR = "Arbitration: DynamoDB call failed"
 
 CORRECT_RUNS = {
@@ -176,36 +138,6 @@ CORRECT_RUNS = {
         POWER_LOSS, fault("table_throttled"), moves=(move(9),), route_mismatches=((4.1, 9),)
     ),
     "routes differ briefly": fail_over_two_ips(POWER_LOSS, route_mismatches=((18.28, 18.3),)),
-    # Clusters with the quorum device.
-    "vote is too late for a failover": add_quorum(
-        build_run_without_move(LONG_POWER_LOSS), 0.1, quorate_at=13
-    ),
-    "holder gets the vote": add_quorum(build_run_without_move(LONG_PARTITION), quorate=["n1"]),
-    "no node gets the vote": add_quorum(
-        build_run_without_move(LONG_PARTITION, N1_LOSES_AWS), quorate=[]
-    ),
-    "policy stops the database without a vote": add_quorum(
-        build_run_without_move(LONG_PARTITION, N1_LOSES_AWS), 13, policy="stop", quorate=[]
-    ),
-    "overlap until n1 has stopped": add_quorum(
-        fail_over(LONG_PARTITION, N1_LOSES_AWS, at=13), 17, n2_starts_at=12, policy="stop"
-    ),
-    "n2 waits for the vote with the freeze policy": wait_for_vote(3, "freeze"),
-    "n2 waits for the vote with the stop policy": wait_for_vote(10, "stop"),
-    "n2 freezes while it waits": wait_for_vote(9, "freeze", fault("freeze", "n2", at=3)),
-    "overlap until n1 reaches AWS": build_overlapping_run(LONG_PARTITION, N1_LOSES_AWS, until=18),
-    "overlap with a frozen agent": build_overlapping_run(
-        LONG_PARTITION, fault("freeze_agent", "n1", 14), until=18
-    ),
-    "overlap until a frozen node rejoins": build_overlapping_run(
-        fault("freeze", "n1", 12), until=20
-    ),
-    "overlap while Corosync is dead": build_overlapping_run(
-        fault("kill_corosync", "n1", 12), until=20
-    ),
-    "overlap while a start waits for AWS": build_overlapping_run(
-        PACEMAKER_CRASH, fault("aws_throttles", seconds=9, at=1), until=19
-    ),
 }
 
 # For each invariant, the runs that its check must reject.
@@ -297,10 +229,6 @@ FAULTY_RUNS = {
             fault("stop", "n1"), operations=stop("n1", 0.1)
         ),
         "no move after a power loss": build_run_without_move(LONG_POWER_LOSS),
-        "no move despite a timely vote": add_quorum(build_run_without_move(LONG_POWER_LOSS), 0.1),
-        "no vote after a power loss": add_quorum(
-            build_run_without_move(LONG_POWER_LOSS), 0.1, quorate=[]
-        ),
     },
     "routes_agree": {
         "routes differ long after the fault": fail_over_two_ips(
@@ -337,49 +265,6 @@ FAULTY_RUNS = {
     "agents_keep_running": {
         "agent crashes": build_run_without_move(PARTITION, crashed_agents=("n2",))
     },
-    "single_database": {
-        "in a plain partition": build_overlapping_run(LONG_PARTITION, until=10),
-        "until the run ends": build_overlapping_run(fault("partition", "n2", 5), until=inf),
-        "long after AWS is back": build_overlapping_run(
-            LONG_PARTITION, fault("aws_blackhole", "n1", 5), until=12
-        ),
-        "despite the stop policy": build_overlapping_run(
-            LONG_PARTITION, N1_LOSES_AWS, until=14, policy="stop"
-        ),
-        "only n2 lost AWS": build_overlapping_run(
-            LONG_PARTITION, fault("aws_blackhole", "n2", 14), until=14
-        ),
-        "without a partition": build_overlapping_run(N1_LOSES_AWS, until=14),
-        "long after a crash": build_overlapping_run(
-            PACEMAKER_CRASH, fault("aws_throttles", "", 9, at=3), until=19
-        ),
-        "long after a freeze": build_overlapping_run(fault("freeze", "n1", 5), until=18),
-    },
-    "single_quorate_partition": {
-        "n2 waits too long with the freeze policy": wait_for_vote(3.6, "freeze"),
-        "n2 waits too long with the stop policy": wait_for_vote(10.6, "stop"),
-        "n2 waits long after a freeze": wait_for_vote(9, "freeze", fault("freeze", "n2", 2, at=3)),
-    },
-    "single_voter": {
-        "both nodes vote": add_quorum(build_run_without_move(LONG_PARTITION), quorate=["n1", "n2"]),
-    },
-    "database_not_interrupted": {
-        "stops without a response": add_quorum(
-            build_run_without_move(LONG_PARTITION, N1_LOSES_AWS), 4, quorate=[]
-        ),
-        "stops before sync_timeout ends": add_quorum(
-            build_run_without_move(LONG_PARTITION, N1_LOSES_AWS), 6, policy="stop", quorate=[]
-        ),
-        "stops after a short outage": add_quorum(
-            build_run_without_move(LONG_PARTITION, fault("aws_errors", "", 3)), 13, policy="stop"
-        ),
-        "stops at the rejoin": add_quorum(
-            build_run_without_move(LONG_PARTITION), 22, policy="stop", quorate=["n1"]
-        ),
-        "starts while n1 is healthy": add_quorum(
-            build_run_without_move(fault("partition", "n2", 4)), n2_starts_at=3
-        ),
-    },
 }
 
 
@@ -412,7 +297,6 @@ def test_partitioned_holder_may_lose_ip_only_while_it_cannot_reach_aws() -> None
         ("no move in an AWS outage", {}),
         ("failover after a power loss", {}),
         ("failover after a freeze", {"node_unreachable": 1}),
-        ("vote is too late for a failover", {"late_quorum": 1}),
         ("function fails while AWS fails", {"aws_fault": 1}),
         ("start returns after a freeze", {"node_unreachable": 1, "frozen_start": 1}),
     ],
@@ -421,14 +305,9 @@ def test_run_counts_only_the_allowances_that_it_needed(name: str, expected: dict
     assert evaluate_record(CORRECT_RUNS[name]).allowances_used == expected
 
 
-def test_report_adds_up_allowances_and_database_overlaps() -> None:
-    outcomes = [evaluate_record(CORRECT_RUNS["overlap until n1 reaches AWS"])] * 2
-    assert build_json_report(outcomes, Suite.FAULTS)["allowances"]["no_vote_response"]["used"] == 2
-    assert (
-        "The database was active on both nodes 2 times:\n"
-        "  partitioned, and AWS does not respond: 2 times, at most 11.2 s\n"
-        "  the losing node is stopping the database: 2 times, at most 3.8 s\n"
-    ) in "\n".join(format_summary(outcomes, Suite.FAULTS))
+def test_report_adds_up_allowances() -> None:
+    outcomes = [evaluate_record(CORRECT_RUNS["failover after a freeze"])] * 2
+    assert build_json_report(outcomes, Suite.FAULTS)["allowances"]["node_unreachable"]["used"] == 2
 
 
 def test_timeline_lists_all_events_in_time_order() -> None:
@@ -438,7 +317,7 @@ def test_timeline_lists_all_events_in_time_order() -> None:
 
 
 def test_outcome_of_faulty_run_survives_json_encoding() -> None:
-    outcome = evaluate_record(build_overlapping_run(LONG_PARTITION, until=10))
+    outcome = evaluate_record(fail_over(PARTITION))
     assert outcome.violations
     assert outcome.moves == 1
     assert Outcome(**json.loads(json.dumps(asdict(outcome)))) == outcome

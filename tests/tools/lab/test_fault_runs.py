@@ -37,7 +37,7 @@ def test_every_fault_is_drawn() -> None:
     [
         ("--runs 4", [[[1, 3]], [[2, 4]]]),
         ("--runs 4 --jobs 1", [[[1, 3], [2, 4]]]),
-        ("--runs 4 --quorum-device stop", [[[1, 5]], [[3, 7]]]),
+        ("--runs 4 --production web", [[[1, 5]], [[3, 7]]]),
         ("--runs 1 --first 7 --jobs 3", [[[7]]]),
     ],
 )
@@ -46,8 +46,8 @@ def test_runs_are_batched_by_cluster(arguments: str, expected: list[list[list[in
 
 
 def test_repeat_command_keeps_the_options_of_the_run() -> None:
-    command = format_repeat_command(worker.Options(seed=7, overlay=True, quorum_device="freeze"), 3)
-    assert command.endswith("--first 3 --timeline --seed 7 --overlay --quorum-device freeze")
+    command = format_repeat_command(worker.Options(seed=7, overlay=True, layout="nat"), 3)
+    assert command.endswith("--first 3 --timeline --seed 7 --layout nat --overlay")
 
 
 def build_outcome(number: int) -> Outcome:

@@ -91,7 +91,6 @@ def test_output_shows_measurements_and_failures(tmp_path: Path) -> None:
     [
         ("outages", "eip-arbiter", "awseip", "stopped_seconds", 1.0),
         ("outages", "eip-arbiter-overlay", "aws-vpc-move-ip", "stopped_seconds", 1.0),
-        ("quorum-device", "freeze", "two_node", "power loss: takeover_seconds", 1.5),
     ],
 )
 @pytest.mark.parametrize(("excess", "is_ok"), [(0.0, True), (0.1, False)])

@@ -47,15 +47,6 @@ def test_subcommand_help_has_valid_examples(
         assert callable(arguments.handler)
 
 
-def test_quorum_device_help_states_the_change_and_the_risk(
-    capsys: pytest.CaptureFixture[str],
-) -> None:
-    text = " ".join(read_help("setup", capsys).split())
-    assert "experimental" in text
-    assert "rewrites corosync.conf" in text
-    assert "does not replace fencing" in text
-
-
 @pytest.mark.parametrize("command", COMMANDS)
 def test_every_subcommand_accepts_a_configuration_file(command: str) -> None:
     argv = [command, "eip", "--keep=n2"] if command == "stop-duplicates" else [command]
@@ -72,17 +63,14 @@ def test_every_subcommand_accepts_a_configuration_file(command: str) -> None:
         "status --yes",
         "status --moved",
         "status --verbose",
-        "doctor --quorum-device",
+        "doctor --dry-run",
         "break-glass --leave",
         "break-glass --json --moved",
         "setup --json",
-        "setup --q --y",
+        "setup --l --y",
         "--ver",
-        "setup --leave --quorum-device",
         "setup --with web --leave",
-        "setup --with web --quorum-device",
         "setup --leave unknown",
-        "setup --quorum-device ignore",
         "setup --option nic",
     ],
 )
@@ -99,9 +87,7 @@ def test_invalid_command_line_is_a_usage_error(
     ("options", "name", "value"),
     [
         ("", "leave", None),
-        ("", "quorum_device", None),
         ("--leave --yes", "leave", ""),
-        ("--quorum-device --yes", "quorum_device", "freeze"),
         ("--with web", "service", "web"),
         ("--option nic=eth0 --option=a=b=c", "option", [("nic", "eth0"), ("a", "b=c")]),
     ],
@@ -115,10 +101,8 @@ def test_setup_options_are_parsed(options: str, name: str, value: object) -> Non
     ("options", "exit_status", "runs_doctor"),
     [
         ("", 0, True),
-        ("--quorum-device", 0, True),
         ("", 75, False),
         ("--leave", 0, False),
-        ("--quorum-device off", 0, False),
     ],
 )
 def test_setup_runs_the_doctor_unless_it_failed_or_removed_something(

@@ -16,7 +16,6 @@ from eip_agent.resources import ImdsPoller
 from eip_agent.state_store import StateStore
 from eip_agent.system import CommandResult
 from eip_contract.state import ClusterStatus
-from eip_contract.vote import GRANTED
 
 from tests.support.agent.builders import PEER, status, with_reports, with_view
 from tests.support.agent.fake_sources import FakeCommands, build_cluster_monitor
@@ -197,12 +196,4 @@ def test_status_is_polled_rapidly_while_a_failover_request_is_pending(pollers: P
     pollers.status = status(PEER)
     assert pollers.status_poller.poll() == Settings().status_seconds
     pollers.status = status(PEER, request_id="ops-1", request_target="i-1")
-    assert pollers.status_poller.poll() == Settings().fast_report_seconds
-
-
-def test_status_is_polled_rapidly_while_the_node_has_the_quorum_vote(pollers: Pollers) -> None:
-    """With a short `report_seconds`, a node renews its lease at the steady report interval."""
-    pollers.store.report_interval_seconds = Settings().report_seconds
-    pollers.status = status(PEER)
-    pollers.store.update_record("quorum_vote", state=GRANTED)
     assert pollers.status_poller.poll() == Settings().fast_report_seconds

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 from eip_agent.config import Settings
-from eip_agent.node_state import ClusterView, LastAction, QuorumVote
+from eip_agent.node_state import ClusterView, LastAction
 from eip_agent.ownership import find_lost_peers, get_resource_state
 from eip_agent.report_rules import (
     choose_report_interval,
@@ -19,7 +19,6 @@ from eip_agent.report_rules import (
 )
 from eip_contract.reply import Reply
 from eip_contract.report import PacemakerStatus, RequestProgress, ResourceState, Suspect
-from eip_contract.vote import GRANTED, REFUSED, Ballot, Vote
 
 from tests.support.agent.builders import (
     ME,
@@ -201,24 +200,6 @@ def test_refused_start_causes_fast_reporting_while_the_resource_runs_nowhere(
 ) -> None:
     snapshot = with_fields(build_node_state(pending_cleanups=frozenset({"eip"})), **changes)
     assert choose_report_interval(snapshot, SETTINGS, frozenset(), ()) == seconds
-
-
-@pytest.mark.parametrize(
-    ("ballot", "requesters", "seconds"),
-    [
-        (Ballot(12, 8, is_casting=True), [ME], 4.0),
-        (Ballot(12, 8, is_casting=True), [ME, PEER], 1.0),
-        (Ballot(12, 8, is_casting=True, reconnected=True), [ME], 1.0),
-        (Ballot(12, 8), [], 1.0),
-    ],
-)
-def test_lone_voter_reports_only_as_often_as_its_lease_needs(
-    ballot: Ballot, requesters: list[str], seconds: float
-) -> None:
-    votes = {each: Vote(GRANTED if each == ME else REFUSED, 12, 0) for each in requesters}
-    snapshot = build_node_state(arbiter__status=with_fields(status(ME), votes=votes))
-    snapshot = with_fields(snapshot, quorum_vote=QuorumVote(ballot, updated_at=snapshot.now))
-    assert choose_report_interval(snapshot, SETTINGS, frozenset({"n2"}), ()) == seconds
 
 
 def test_health_failures_are_omitted_after_a_failed_poll() -> None:

@@ -12,7 +12,6 @@ from eip_arbiter.health.checker import ClusterHealth, ClusterRecord, HealthCheck
 from eip_arbiter.health.models import CheckResult, Ec2Findings
 from eip_arbiter.text import quote_untrusted
 from eip_contract.report import MissingService, ReasonCode, ResourceState
-from eip_contract.vote import GRANTED, Ballot, Vote
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -154,12 +153,6 @@ DOWN = {
     "only standby node tagged nofailover": (
         assess(n1(ago_ms=35_000), replace(n2(**LOST_N1), nofailover=True)), DOCTOR, "nofailover",
     ),
-    "silent node keeps the quorum device's vote": (
-        assess(n1(ago_ms=35_000, ballot=Ballot(12, 8, is_casting=True)),
-               n2(**LOST_N1, next_node=""),
-           votes={N1: Vote(GRANTED, 12, 0)}),
-        DOCTOR, "reach n1, which has the quorum device's vote",
-    ),
     "resource starting": (assess(n1(state="starting"), n2()), "status web", "n1 is starting eip."),
     "resource runs only on the node without the IP": (
         assess(n1(state="starting"), n2(state="started")), "status web", "n2 is running eip.",
@@ -176,24 +169,6 @@ def test_outage_is_the_first_problem_and_its_command_matches_the_cause(name: str
     assert first.command == f"eip-arbiter {command}"
     assert set(list_root_causes(cluster)) <= {"eip/down", "pause"}
     assert cluster.addresses[0].failover == "no"
-
-
-@pytest.mark.parametrize("changes", [{}, {"ballot": Ballot()}], ids=str)
-def test_old_or_broken_agent_causes_one_quorum_device_warning(changes: Any) -> None:
-    cluster = assess(n1(ballot=Ballot(8, 8)), n2(**changes))
-    assert list_root_causes(cluster) == ["quorum-device"]
-    assert cluster.problems[0].full_message == (
-        "web is at risk: quorum device unavailable on n2. Do not stop either node. "
-        f"Diagnose this as root on n2 ({N2})."
-    )
-    assert cluster.problems[0].command == "eip-agent doctor"
-
-
-def test_no_quorum_device_warning_if_the_device_works_or_a_node_is_already_lost() -> None:
-    assert not assess(n1(ballot=Ballot(8, 8)), n2(ballot=Ballot(8, 8))).problems
-    assert list_root_causes(assess(n1(ballot=Ballot(12, 8), **LOST_N2), n2(ago_ms=35_000))) == [
-        f"{N2}/node"
-    ]
 
 
 def test_outage_is_unconfirmed_when_no_node_is_reporting() -> None:

@@ -15,10 +15,9 @@ from eip_contract.report import (
     parse_report,
 )
 from eip_contract.validation import INVALID_NAME
-from eip_contract.vote import Ballot
 
 from tests.support.builders import N1, N2, NOW, address, node_report, snapshot, with_ec2_state
-from tests.unit.health.test_problems import LOST_N1, LOST_N2, assess, list_root_causes, n1, n2
+from tests.unit.health.test_problems import LOST_N1, LOST_N2, assess, n1, n2
 
 
 def block(code: ReasonCode, subject: str) -> dict[str, Any]:
@@ -91,12 +90,6 @@ def test_outage_repairs_the_survivor_and_the_dashboard_still_offers_a_failover()
 
 def test_node_that_is_lost_for_an_unknown_reason_gets_doctor() -> None:
     assert assess(n1(**LOST_N2), n2(ago_ms=90_000)).problems[0].command == "eip-arbiter doctor web"
-
-
-def test_dead_agent_causes_one_quorum_device_warning_that_restarts_the_agent() -> None:
-    cluster = assess(n1(ballot=Ballot(8, 8)), n2(ballot=Ballot(8, 8), ago_ms=35_000))
-    assert list_root_causes(cluster) == ["quorum-device"]
-    assert cluster.problems[0].command == "systemctl restart eip-agent"
 
 
 def test_node_name_that_looks_like_a_link_is_not_put_in_a_command() -> None:

@@ -1,38 +1,17 @@
-"""The reason code alone selects the quorum vote, the problem and the remediation."""
+"""The reason code alone selects the problem and the remediation."""
 
 from __future__ import annotations
 
 from typing import Any
 
 import pytest
-from eip_arbiter.decision.quorum_device import decide_vote
 from eip_contract.report import ReasonCode
-from eip_contract.vote import GRANTED, RECALLED
 
-from tests.e2e.exhaustive.test_control_plane_noise import CODES, build_partition
-from tests.support.builders import N1, N3, NOW, POLICY
+from tests.e2e.exhaustive.test_control_plane_noise import CODES
+from tests.support.builders import N3
 from tests.unit.health.test_problems import LOST_N1, assess, list_root_causes, n1, n2
 
 FORCE = "eip-arbiter failover web --to n2 --force"
-
-
-@pytest.mark.parametrize(
-    ("code", "message", "expected"),
-    [
-        (ReasonCode.RESOURCE_FAILED, "db has failed (fail count 1)", RECALLED),
-        (ReasonCode.RESOURCE_FAILED, "db reached its migration threshold", RECALLED),
-        (ReasonCode.RESOURCE_DISABLED, "target-role of mail-jobs is Stopped", GRANTED),
-        (ReasonCode.RESOURCE_DISABLED, "target-role of failed-jobs is Stopped", GRANTED),
-        (ReasonCode.UNKNOWN, "db has failed (fail count 1)", GRANTED),
-        (None, "db has failed (fail count 1)", GRANTED),
-    ],
-)
-def test_active_nodes_vote_is_recalled_only_if_the_code_is_a_failure(
-    code: ReasonCode | None, message: str, expected: str
-) -> None:
-    result = decide_vote(build_partition(reason_code=code, reason=message), POLICY, NOW)
-    assert result is not None
-    assert result.votes[N1].state == expected
 
 
 def get_remediation(**reason: Any) -> str:

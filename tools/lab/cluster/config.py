@@ -23,17 +23,14 @@ RESOURCE_DEFAULTS: Mapping[str, str] = {"resource-stickiness": "INFINITY"}
 TWO_NODES = 2
 
 
-def build_corosync_conf(nodes: Mapping[str, int], token_ms: int, quorum: str = "") -> str:
+def build_corosync_conf(nodes: Mapping[str, int], token_ms: int) -> str:
     """Return the text of corosync.conf.
 
     Args:
         nodes: The node ID for each node name.
         token_ms: The token timeout. The consensus timeout keeps its default of 1.2 times this.
-        quorum: Comma-separated votequorum options, such as `wait_for_all: 0`. By default, a
-            cluster of two nodes gets `two_node: 1`.
     """
-    options = quorum or ("two_node: 1" if len(nodes) == TWO_NODES else "")
-    quorum_lines = "".join(f"  {option}\n" for option in options.split(", ") if option)
+    quorum_lines = "  two_node: 1\n" if len(nodes) == TWO_NODES else ""
     members = "".join(
         f"  node {{\n    name: {name}\n    nodeid: {number}\n"
         f"    ring0_addr: {get_ring_address(number)}\n  }}\n"

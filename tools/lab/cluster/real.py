@@ -43,7 +43,6 @@ class RealCluster:
         size: The number of nodes, 2 or 3.
         names: The name of each node. The default is `n1`, `n2` and so on.
         token_ms: Corosync's token timeout. Debian's default is 3000.
-        quorum: votequorum options that replace the default options.
         properties: Cluster properties to add to `config.CLUSTER_PROPERTIES`.
         defaults: Resource defaults to add to `config.RESOURCE_DEFAULTS`.
         at_boot: A function that starts a node's services, because the nodes do not run systemd.
@@ -58,7 +57,6 @@ class RealCluster:
         *,
         names: Sequence[str] = (),
         token_ms: int = 1000,
-        quorum: str = "",
         properties: Mapping[str, str] | None = None,
         defaults: Mapping[str, str] | None = None,
         at_boot: Callable[[RealCluster, str], object] | None = None,
@@ -79,7 +77,7 @@ class RealCluster:
         """The longest pause in `wait_until`. Set it to 0 to measure durations accurately."""
 
         numbers = {name: node.number for name, node in self._nodes.items()}
-        conf = config.build_corosync_conf(numbers, token_ms, quorum)
+        conf = config.build_corosync_conf(numbers, token_ms)
         cib = config.build_initial_cib(
             {**config.CLUSTER_PROPERTIES, **(properties or {})},
             {**config.RESOURCE_DEFAULTS, **(defaults or {})},

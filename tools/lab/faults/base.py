@@ -25,15 +25,12 @@ class Lab:
         cluster: The nodes, which run Corosync and Pacemaker.
         aws: The AWS emulator, with the stack deployed.
         world: The emulated EC2 instances and floating IPs.
-        no_quorum_policy: Pacemaker's `no-quorum-policy` if the cluster uses the quorum device.
-            Empty if it does not.
     """
 
     deployment: Deployment
     cluster: RealCluster
     aws: AwsEmulator
     world: World
-    no_quorum_policy: str = ""
 
 
 Verifier = Callable[[], str]

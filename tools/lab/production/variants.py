@@ -18,7 +18,6 @@ from tools.lab.production.fencing import FENCE_AGENT, Fencing
 from tools.lab.production.postgres import BIN_DIR, Postgres
 from tools.lab.production.service import Service
 from tools.lab.production.web import Nginx, SlowService
-from tools.lab.quorum_device import build_device_config, set_quorum_policy, wait_for_new_table
 from tools.lab.solutions import RESOURCE, Awseip, AwsVpcMoveIp
 
 FILE_BY_PACKAGE = {
@@ -39,7 +38,6 @@ class Variant:
         create_service: Returns the service, which is not installed yet.
         size: The number of nodes.
         token_ms: Corosync's token timeout. The default is Corosync's own.
-        quorum_policy: The `no-quorum-policy` if the arbiter is the quorum device, or else "".
         properties: The cluster properties that differ from those of `tools.lab.environment`.
         defaults: The resource defaults that differ from those of `tools.lab.environment`.
         has_fencing: True if the cluster uses `fence_aws`.
@@ -55,7 +53,6 @@ class Variant:
     create_service: Callable[[Environment], Service]
     size: int = 2
     token_ms: int = 3000
-    quorum_policy: str = ""
     properties: Mapping[str, str] = field(default_factory=dict)
     defaults: Mapping[str, str] = field(default_factory=dict)
     has_fencing: bool = False
@@ -109,7 +106,6 @@ def start_cluster(variant: Variant) -> Iterator[ProductionContext]:
         real_cluster(
             variant.size,
             token_ms=variant.token_ms,
-            quorum=build_device_config(variant.quorum_policy) if variant.quorum_policy else "",
             properties=variant.properties,
             defaults=variant.defaults,
             resources=[*([] if variant.has_overlay_ip else [RESOURCE]), *variant.extra_ips],
@@ -144,9 +140,6 @@ def _configure(ctx: ProductionContext, variant: Variant) -> None:
         _run_setup(ctx, variant)
     for command in variant.after_setup:
         ctx.pacemaker.run(command)
-    if variant.quorum_policy:
-        set_quorum_policy(ctx.cluster, variant.quorum_policy)
-        wait_for_new_table(ctx.aws)
     ctx.permanent_constraints = set(ctx.pacemaker.list_location_constraints())
 
 

@@ -18,7 +18,6 @@ from functools import partial
 from pathlib import Path
 
 from tools.lab.cluster import sandbox
-from tools.lab.cluster.config import TWO_NODES
 from tools.lab.cluster.workers import WorkerError, run_workers
 from tools.lab.emulator.connectivity import LAYOUTS
 from tools.lab.limits import Suite
@@ -51,7 +50,6 @@ def parse_arguments(argv: Sequence[str] | None = None) -> argparse.Namespace:
     add("--layout", choices=LAYOUTS, help="how the nodes reach AWS")
     add("--new-address-seconds", type=float, help="time until EC2 replaces a node's public IP")
     add("--overlay", action="store_true", help="add an overlay IP and route table faults")
-    add("--quorum-device", choices=("freeze", "stop"), help="enable with this no-quorum-policy")
     add(
         "--production",
         choices=VARIANTS_WITH_ARBITER,
@@ -61,10 +59,6 @@ def parse_arguments(argv: Sequence[str] | None = None) -> argparse.Namespace:
     if args.production:
         _check_production_arguments(parser, args)
         args.nodes = VARIANTS[args.production].size
-    if args.quorum_device:
-        if args.nodes not in (None, TWO_NODES):
-            parser.error("--quorum-device requires two nodes")
-        args.nodes = TWO_NODES
     if args.kind:
         if args.nodes and args.nodes < KINDS[args.kind].min_nodes:
             parser.error(f"--kind {args.kind} requires more than {args.nodes} nodes")
@@ -73,9 +67,9 @@ def parse_arguments(argv: Sequence[str] | None = None) -> argparse.Namespace:
 
 
 def _check_production_arguments(parser: argparse.ArgumentParser, args: argparse.Namespace) -> None:
-    for name in ("nodes", "layout", "overlay", "quorum_device"):
+    for name in ("nodes", "layout", "overlay"):
         if getattr(args, name) != parser.get_default(name):
-            parser.error(f"--production cannot be combined with --{name.replace('_', '-')}")
+            parser.error(f"--production cannot be combined with --{name}")
     if args.kind and not is_supported(args.kind, VARIANTS[args.production]):
         parser.error(f"--production {args.production} does not support --kind {args.kind}")
 
@@ -84,8 +78,8 @@ def assign_batches(args: argparse.Namespace) -> list[list[list[int]]]:
     """Group the runs that can share a cluster into batches, and return each worker's batches."""
     batches: dict[tuple[int, int], list[int]] = {}
     for index, number in enumerate(itertools.islice(_select_runs(args), args.runs)):
-        # In these two modes, all runs have two nodes. Split them to keep all workers busy.
-        cluster_index = index % args.jobs if args.quorum_device or args.production else 0
+        # With --production, all runs have the same size. Split them to keep all workers busy.
+        cluster_index = index % args.jobs if args.production else 0
         batches.setdefault((get_cluster_size(number), cluster_index), []).append(number)
     workers = min(args.jobs, len(batches))
     return [list(batches.values())[worker::workers] for worker in range(workers)]

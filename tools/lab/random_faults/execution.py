@@ -18,7 +18,6 @@ from tools.lab.faults import INJECTORS
 from tools.lab.faults.base import Lab
 from tools.lab.random_faults.health import HealthMonitor, UnhealthyClusterError
 from tools.lab.random_faults.plan import UNTIL_SETTLED, Fault, Plan
-from tools.lab.random_faults.quorum_device import read_quorum_record
 from tools.lab.random_faults.record import InjectedFault, RunRecord
 from tools.lab.random_faults.recorder import Recorder
 
@@ -69,7 +68,6 @@ def execute_plan(lab: Lab, recorder: Recorder, plan: Plan) -> RunRecord:
         crashed_agents=tuple(scheduler.crashed_agents),
         service_start_before=service_start_before,
         service_start_after=None if holder in dead_nodes else lab.deployment.running_since(holder),
-        quorum=read_quorum_record(lab, started_at, faults) if lab.no_quorum_policy else None,
     )
     for node in dead_nodes:
         lab.cluster.power_on(node)

@@ -10,7 +10,6 @@ from tools.lab.deployment import get_status
 from tools.lab.environment import local_ip_resource
 from tools.lab.faults.base import Lab
 from tools.lab.limits import Limit
-from tools.lab.random_faults.quorum_device import find_quorum_problem
 from tools.lab.random_faults.record import FinalState
 
 _STABLE_SECONDS = 1.0
@@ -100,7 +99,7 @@ class HealthMonitor:
         running = tuple(node for node in nodes if lab.deployment.running_since(node) is not None)
         if len(self.started_on) != 1 or running != self.started_on:
             return f"the resource is started on {self.started_on}; its state file is on {running}"
-        return find_quorum_problem(lab, nodes, running[0]) if lab.no_quorum_policy else ""
+        return ""
 
     def _find_arbiter_problem(self, dead_nodes: AbstractSet[str]) -> str:
         """Check the arbiter's status, compare it with EC2, and return the first problem."""

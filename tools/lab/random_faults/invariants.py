@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 
 from tools.lab.limits import ROUNDING_SECONDS, Allowance, AllowanceLedger, Limit
-from tools.lab.random_faults import quorum_invariants
 from tools.lab.random_faults.analysis import API_FAULTS, RunAnalysis
 from tools.lab.random_faults.record import OCF_SUCCESS, Move, RunRecord
 
@@ -145,7 +144,6 @@ def check_failover_happens(run: RunAnalysis) -> Iterator[str]:
         is_due = (
             fault.name in ("power_loss", "kill_corosync", "kill_pacemaker", "freeze")
             and duration >= Limit.TAKEOVER.seconds
-            and not quorum_invariants.has_just_gained_quorum(run, fault.clearing_at)
         )
     if is_due and not any(move.at <= fault.clearing_at for move in record.moves):
         yield f"the IP did not move during {duration:.1f} s of {fault}"
@@ -234,10 +232,6 @@ INVARIANTS: Mapping[str, Check] = {
         check_cluster_recovers,
         check_functions_succeed,
         check_agents_keep_running,
-        quorum_invariants.check_single_database,
-        quorum_invariants.check_single_voter,
-        quorum_invariants.check_single_quorate_partition,
-        quorum_invariants.check_database_not_interrupted,
     )
 }
 

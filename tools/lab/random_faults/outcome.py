@@ -4,11 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from math import inf
 
 from tools.lab.limits import AllowanceLedger
 from tools.lab.random_faults.invariants import find_violations
-from tools.lab.random_faults.quorum_invariants import measure_database_overlaps
 from tools.lab.random_faults.record import RunRecord
 
 _Event = tuple[float, str, str]
@@ -30,7 +28,6 @@ class Outcome:
         recovery_seconds: The time from the end of the last fault to a healthy cluster.
             On a production cluster, the client's downtime.
         allowances_used: How often the run needed each allowance.
-        database_overlaps: For each time the database ran on both nodes, the seconds by reason.
         replays: The error message of each discarded attempt at this run.
     """
 
@@ -43,7 +40,6 @@ class Outcome:
     moves: int = 0
     recovery_seconds: float | None = None
     allowances_used: dict[str, int] = field(default_factory=dict)
-    database_overlaps: list[dict[str, float]] = field(default_factory=list)
     replays: list[str] = field(default_factory=list)
 
 
@@ -61,12 +57,11 @@ def evaluate_record(record: RunRecord) -> Outcome:
         moves=record.count_moves(),
         recovery_seconds=round(record.final.recovery_seconds, 2),
         allowances_used=dict(ledger.used),
-        database_overlaps=[seconds for _, seconds in measure_database_overlaps(record, ledger)],
     )
 
 
 def _format_timeline(record: RunRecord) -> list[str]:
-    events = {*_list_cluster_events(record), *_list_quorum_events(record)}
+    events = set(_list_cluster_events(record))
     for ip_record in (record, *record.other_ips):
         events.update(_list_ip_events(ip_record))
     return [f"{record.format_time(at):>10}  {src:9}  {text}" for at, src, text in sorted(events)]
@@ -81,21 +76,6 @@ def _list_cluster_events(record: RunRecord) -> Iterator[_Event]:
         yield start, "lab", f"the lab's process stalls for {end - start:.1f} s"
     yield from ((at, "report", summary) for at, summary in record.reports)
     yield from ((at, "error", error[:200]) for at, error in record.function_errors)
-
-
-def _list_quorum_events(record: RunRecord) -> Iterator[_Event]:
-    if record.quorum is None:
-        return
-    for condition, spans in (
-        ("runs the database", record.quorum.database_active),
-        ("casts the vote", record.quorum.quorate_alone),
-        ("has quorum alone", record.quorum.quorate_or_waiting),
-    ):
-        for span in spans:
-            if span.since > record.started_at:
-                yield span.since, "quorum", f"{span.node} {condition}"
-            if span.until < inf:
-                yield span.until, "quorum", f"{span.node} no longer {condition}"
 
 
 def _list_ip_events(record: RunRecord) -> Iterator[_Event]:

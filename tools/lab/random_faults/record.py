@@ -122,33 +122,6 @@ class FinalState:
 
 
 @dataclass(frozen=True)
-class Span:
-    """A period during which a condition held on a node. `until` is infinite if it still holds."""
-
-    node: str
-    since: float
-    until: float
-
-
-@dataclass(frozen=True)
-class QuorumRecord:
-    """Additional observations on a cluster with the quorum device.
-
-    Attributes:
-        policy: Pacemaker's `no-quorum-policy`.
-        database_active: When the fake database ran on each node.
-        quorate_alone: When each node had quorum without its peer, which requires the vote.
-        quorate_or_waiting: The same periods, extended by the time for which a node that had lost
-            its peer kept its previous quorum while Corosync waited for the device.
-    """
-
-    policy: str
-    database_active: tuple[Span, ...]
-    quorate_alone: tuple[Span, ...]
-    quorate_or_waiting: tuple[Span, ...]
-
-
-@dataclass(frozen=True)
 class RunRecord:
     """What happened to one floating IP during a run.
 
@@ -176,7 +149,6 @@ class RunRecord:
         calls: The AWS calls, as pairs of principal and "service:Operation".
         service_start_before: When the service on `holder` was last started, read before the run.
         service_start_after: The same time, read after the run. None if the service is stopped.
-        quorum: The quorum observations, if the cluster uses the quorum device.
     """
 
     plan: Plan
@@ -201,7 +173,6 @@ class RunRecord:
     calls: frozenset[tuple[str, str]] = frozenset()
     service_start_before: float | None = None
     service_start_after: float | None = None
-    quorum: QuorumRecord | None = None
 
     @property
     def grants(self) -> tuple[HistoryEntry, ...]:

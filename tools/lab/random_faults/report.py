@@ -27,7 +27,6 @@ def format_summary(outcomes: Sequence[Outcome], suite: Suite | None) -> Iterator
     for category in sorted({name for outcome in outcomes for name in outcome.categories}):
         yield _format_row(category, [run for run in outcomes if category in run.categories])
     yield _format_row("total", outcomes)
-    yield from _format_database_overlaps(outcomes)
     yield ""
     if suite:
         yield from format_usage(suite, _count_allowances(outcomes))
@@ -52,15 +51,6 @@ def _format_row(title: str, outcomes: Sequence[Outcome]) -> str:
     maximum = _format_seconds(max(times, default=None))
     moves, failed = sum(run.moves for run in outcomes), len(_list_failed_runs(outcomes))
     return f"{title:<24}{len(outcomes):>6}{moves:>7}{median:>17}{maximum:>9}{failed:>8}"
-
-
-def _format_database_overlaps(outcomes: Sequence[Outcome]) -> Iterator[str]:
-    overlaps = [overlap for outcome in outcomes for overlap in outcome.database_overlaps]
-    if overlaps:
-        yield f"\nThe database was active on both nodes {len(overlaps)} times:"
-    for reason in sorted({reason for overlap in overlaps for reason in overlap}):
-        seconds = [overlap[reason] for overlap in overlaps if reason in overlap]
-        yield f"  {reason}: {len(seconds)} times, at most {max(seconds):.1f} s"
 
 
 def _format_seconds(seconds: float | None) -> str:

@@ -22,12 +22,6 @@ from tools.lab.emulator.connectivity import LAYOUTS, Layout
 from tools.lab.environment import install, real_cluster
 from tools.lab.faults.base import Lab
 from tools.lab.production.variants import VARIANTS, start_cluster
-from tools.lab.quorum_device import (
-    add_services,
-    build_device_config,
-    set_quorum_policy,
-    wait_for_new_table,
-)
 from tools.lab.random_faults.execution import execute_plan
 from tools.lab.random_faults.health import UnhealthyClusterError
 from tools.lab.random_faults.outcome import Outcome, evaluate_record
@@ -50,14 +44,13 @@ class Options:
     layout: str = DEFAULT_LAYOUT
     new_address_seconds: float = 20.0
     overlay: bool = False
-    quorum_device: str = ""
     production: str = ""
     logs: str = ""
 
 
 @contextlib.contextmanager
 def start_lab(
-    size: int, layout: Layout = LAYOUTS[DEFAULT_LAYOUT], *, overlay: bool = False, policy: str = ""
+    size: int, layout: Layout = LAYOUTS[DEFAULT_LAYOUT], *, overlay: bool = False
 ) -> Iterator[tuple[Lab, Recorder]]:
     """Start a cluster for fault runs, install the product, and begin recording.
 
@@ -65,18 +58,10 @@ def start_lab(
         size: The number of nodes.
         layout: How the nodes reach AWS.
         overlay: Add an overlay IP to the Elastic IP.
-        policy: If set, use the quorum device with this `no-quorum-policy`, and add fake services.
     """
     overlays = {"vip": OVERLAY_IP} if overlay else None
-    quorum = build_device_config(policy) if policy else ""
-    with real_cluster(size, token_ms=1000, quorum=quorum, layout=layout, overlays=overlays) as env:
-        lab = Lab(install(env), env.cluster, env.aws, env.world, policy)
-        if policy:
-            set_quorum_policy(env.cluster, policy)
-            # docs/quorum-device.md requires this kind. A mandatory order can cause a second move.
-            address = "service" if len(env.world.resources) > 1 else "eip"
-            add_services(env.cluster, address, order_kind="Optional")
-            wait_for_new_table(env.aws)
+    with real_cluster(size, token_ms=1000, layout=layout, overlays=overlays) as env:
+        lab = Lab(install(env), env.cluster, env.aws, env.world)
         yield lab, Recorder(lab)
 
 
@@ -120,7 +105,7 @@ def _run_faults(options: Options, numbers: Sequence[int]) -> Iterator[Outcome]:
     size, overlay = get_cluster_size(numbers[0]), options.overlay
     layout = LAYOUTS[options.layout]
     layout = dataclasses.replace(layout, new_address_seconds=options.new_address_seconds)
-    with start_lab(size, layout, overlay=overlay, policy=options.quorum_device) as (lab, recorder):
+    with start_lab(size, layout, overlay=overlay) as (lab, recorder):
         for number in numbers:
             record = execute_plan(lab, recorder, draw_plan(options.seed, number, overlay=overlay))
             outcome = evaluate_record(record)

@@ -15,7 +15,6 @@ from typing import Generic, TypeVar
 from tools.lab.cluster.protocol import ClusterError
 from tools.lab.cluster.real import RealCluster
 from tools.lab.emulator.connectivity import LAYOUTS, Layout
-from tools.lab.quorum_device import SERVICE_LOG
 from tools.lab.scenarios.context import Context
 from tools.lab.scenarios.results import Result
 from tools.lab.timeline import Verbosity
@@ -144,7 +143,6 @@ def _save_logs(context: Context, folder: Path) -> None:
     """Copy the logs of the nodes and the AWS emulator out of the sandbox."""
     if isinstance(context.cluster, RealCluster):
         context.cluster.save_logs(folder)
-        for file in (SERVICE_LOG, *context.aws.work_dir.glob("*.jsonl")):
-            if file.exists():
-                shutil.copy(file, folder)
+        for file in context.aws.work_dir.glob("*.jsonl"):
+            shutil.copy(file, folder)
         print(f"The scenario failed. Its logs are in {folder}", flush=True)

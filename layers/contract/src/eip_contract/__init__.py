@@ -8,7 +8,6 @@ them. Both sides import this package:
 - `envelope`: the AWS events that carry a report and prove which instance sent it.
 - `state`: the part of a cluster's DynamoDB item that nodes read.
 - `reply`: the arbiter's reply to a node that wants to start a resource.
-- `vote`: the request and the reply for the arbiter's vote in Corosync.
 - `validation`: helpers that read untrusted JSON.
 
 The package is installed on cluster nodes, so it supports Python 3.9 and uses only the standard

@@ -32,7 +32,6 @@ from eip_contract.validation import (
     FieldReader,
     format_untrusted,
 )
-from eip_contract.vote import DEVICE_TIMEOUT_MS, Ballot
 
 SCHEMA_VERSION = 3
 """The format version. Adding a property does not raise it; see docs/internals/architecture.md."""
@@ -220,8 +219,8 @@ class ResourceState:
     """The state of one Pacemaker resource on the reporting node.
 
     `could_run` and `next_node` are predictions by Pacemaker's scheduler, and are None if the agent
-    could not get a prediction. The automatic failover rules ignore them. Readiness checks, failover
-    requests and the quorum device use them.
+    could not get a prediction. The automatic failover rules ignore them. Readiness checks and
+    failover requests use them.
 
     Attributes:
         state: One of `RESOURCE_STATES`.
@@ -241,7 +240,7 @@ class ResourceState:
         missing_service: A part of the service that is not running on this node although the IP's
             resource is, or a disabled resource that keeps the IP's resource stopped. None if there
             is no such resource. Unlike `service`, it shows a fault only after a grace period, so
-            the quorum device and the rules for an unhealthy node can act on it.
+            the rules for an unhealthy node can act on it.
         reason_subject: The name of the object that keeps the resource off this node, or "" if it is
             unknown. It is a constraint for `BANNED_BY_CONSTRAINT`, and otherwise a resource.
         starts_before_promotion: The resource follows a promoted instance, but no order makes its
@@ -377,7 +376,6 @@ class NodeReport:
             just confirmed that Pacemaker has no `ocf:eip-arbiter:eip` resource.
         externally_managed: The resources whose IP is moved by another resource agent, such as
             `awseip`.
-        ballot: The state of the node's quorum device, or None if the device is not configured.
         agent_version: The release of the agent. It is "" if the agent omits it.
         peers_without_aws: The names of the other members whose agents have announced in Pacemaker
             that their reports do not reach the arbiter.
@@ -404,7 +402,6 @@ class NodeReport:
     corosync_cluster: str = ""
     is_uninstalled: bool = False
     externally_managed: tuple[str, ...] = ()
-    ballot: Ballot | None = None
     absent_peers: tuple[str, ...] = ()
     unconfigured: tuple[str, ...] = ()
     agent_version: str = ""
@@ -456,7 +453,6 @@ class NodeReport:
             "public_ips": None if self.public_ips is None else list(self.public_ips),
             "request": None if self.request is None else dataclasses.asdict(self.request),
             **{name: value for name, value in optional.items() if value},
-            **({"ballot": self.ballot._asdict()} if self.ballot else {}),
         }
 
 
@@ -505,7 +501,6 @@ def parse_report(detail: Any) -> NodeReport:
         fencing=read_fencing(reader.read_object("fencing", MAX_NODES)),
         is_uninstalled=reader.read_boolean("left"),
         externally_managed=reader.read_strings("followed", NAME_PATTERN, MAX_RESOURCES),
-        ballot=_read_ballot(reader) if "ballot" in detail else None,
     )
     for resource in report.pending_claims:
         if resource not in report.resources:
@@ -634,18 +629,4 @@ def _read_request(report: FieldReader) -> RequestProgress:
         id=request.read_string("id"),
         state=request.read_choice("state", REQUEST_STATES),
         detail=request.read_string("detail", TEXT_PATTERN),
-    )
-
-
-def _read_ballot(report: FieldReader) -> Ballot:
-    """Read the report's `ballot` object, which describes the node's quorum device."""
-    ballot = report.read_object("ballot", MAX_PROPERTIES)
-    return Ballot(
-        ring=ballot.read_integer("ring"),
-        last_full_ring=ballot.read_integer("last_full_ring"),
-        votes_returned=ballot.read_integer("votes_returned"),
-        is_casting=ballot.read_boolean("is_casting"),
-        reconnected=ballot.read_boolean("reconnected"),
-        sync_timeout_ms=ballot.read_integer("sync_timeout_ms", high=DEVICE_TIMEOUT_MS),
-        ring_age_ms=ballot.read_integer("ring_age_ms", high=DEVICE_TIMEOUT_MS),
     )

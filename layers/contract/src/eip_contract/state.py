@@ -25,7 +25,6 @@ from eip_contract import reply
 from eip_contract.reply import Reply
 from eip_contract.report import ReasonCode
 from eip_contract.validation import MAX_COUNTER
-from eip_contract.vote import VOTE_EXPIRY_MS, Vote
 
 STATE_SORT_KEY = "state"
 """The sort key of the state item."""
@@ -38,7 +37,7 @@ VERSION = "v"
 NODES = "m"
 REPORTS = "r"
 ADDRESSES = "a"
-PAUSED_UNTIL, VOTES, VOTES_KNOWN_SINCE = "pu", "vo", "vs"
+PAUSED_UNTIL = "pu"
 TABLE_ID = "id"
 """A random ID that is generated once for the item. Terms start over in a new table, so two terms
 can be compared only if this ID is the same."""
@@ -65,7 +64,7 @@ INCARNATION = "i"
 SEQ = "s"
 DELAY = "l"
 """How long the report took to reach the arbiter, in milliseconds."""
-NODE_NAME, BALLOT, RECEIVED_AT = "n", "b", "t"
+NODE_NAME = "n"
 EXTERNALLY_MANAGED, PACEMAKER_STATE, REASON_CODES = "fo", "p", "rc"
 AGENT_VERSION = "v"
 RESOURCE_DETAILS = "c"
@@ -167,8 +166,6 @@ class NodeStatus(NamedTuple):
             or None if the item has no report from the node. A reader that sees this value advance
             knows that the node is still reporting.
         is_late: That report was delivered too late to prove that the node is alive now.
-        is_voter: The node has reported that it uses the arbiter as its Corosync quorum device,
-            and the table was old enough at that report for the arbiter to give a vote.
         interface_id: The network interface that receives floating IPs.
         private_ips: The private IPs of that interface, by `AddressStatus.private_ip_index`; None if
             the instance is not registered.
@@ -190,7 +187,6 @@ class NodeStatus(NamedTuple):
     name: str = ""
     last_report: tuple[int, int] | None = None
     is_late: bool = False
-    is_voter: bool = False
     interface_id: str = ""
     private_ips: tuple[str, ...] | None = None
     own_elastic_ips: Mapping[str, str] = {}
@@ -236,7 +232,6 @@ class ClusterStatus:
             pause is set.
         table_id: A random ID that changes if the item is created again, which resets the terms.
         tombstones: The last `(incarnation, seq)` of each removed node, by instance ID.
-        votes: The quorum device's replies, by instance ID.
         item: The state item that these values were read from, in DynamoDB's JSON.
     """
 
@@ -246,7 +241,6 @@ class ClusterStatus:
     paused_until_ms: int = 0
     table_id: str = ""
     tombstones: Mapping[str, tuple[int, int]] = field(default_factory=dict)
-    votes: Mapping[str, Vote] = field(default_factory=dict)
     item: Mapping[str, Any] = field(default_factory=dict, compare=False, repr=False)
 
     def node(self, instance_id: str | None) -> NodeStatus:
@@ -372,14 +366,11 @@ def read_plain_status(item: Mapping[str, Any]) -> ClusterStatus:
         instance_id: _read_node(record, used_indexes)
         for instance_id, record in item.get(NODES, {}).items()
     }
-    # The arbiter gives no vote until any lease from a previous table has expired.
-    votes_from_ms = (item.get(VOTES_KNOWN_SINCE) or MAX_COUNTER) + VOTE_EXPIRY_MS
     for instance_id, record in item[REPORTS].items():
         nodes[instance_id] = nodes.get(instance_id, UNKNOWN_NODE)._replace(
             name=_require_str(record[NODE_NAME]),
             last_report=_read_report_number(record),
             is_late=record.get(DELAY, 0) > MAX_DELAY_MS,
-            is_voter=BALLOT in record and bool(addresses) and record[RECEIVED_AT] >= votes_from_ms,
             predates_setup=_predates_setup(record),
             agent_version=_require_str(record.get(AGENT_VERSION, "")),
         )
@@ -391,12 +382,6 @@ def read_plain_status(item: Mapping[str, Any]) -> ClusterStatus:
         paused_until_ms=_require_int(item.get(PAUSED_UNTIL, 0)),
         table_id=_require_str(item.get(TABLE_ID, "")),
         tombstones={node: _read_report_number(record) for node, record in tombstones.items()},
-        # Nodes need only the first four fields of `Vote`. A later release might append more
-        # values, which are ignored.
-        votes={
-            instance_id: Vote(_require_str(values[0]), *map(_require_int, values[1:4]))
-            for instance_id, values in item.get(VOTES, {}).items()
-        },
     )
 
 

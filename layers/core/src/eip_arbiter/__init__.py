@@ -49,5 +49,4 @@ Terms:
     failover request: An operator's request to move the service to a certain node.
     drift: The condition in which an address's actual location in EC2 is not its holder.
     outbox: History entries that are stored in the state until they are copied to the history.
-    quorum device: The arbiter's tie-breaking vote in Corosync, for clusters with two nodes.
 """

@@ -6,7 +6,7 @@ Wiring:
 Observing, acting and predicting, which are independent of each other:
     cluster_monitor, probe_check: Observe the membership, the resources and Corosync's links.
     service_monitor: Observes whether the service runs on the node that has its floating IP.
-    actions/: Changes the CIB, and casts the quorum device's vote.
+    actions/: Changes the CIB.
     forecast/: Predicts what Pacemaker would do after a failure.
 
 Interpreting the configuration and the status:
@@ -15,5 +15,4 @@ Interpreting the configuration and the status:
 
 Reading:
     crm_mon, cib, constraints, corosync: Query the cluster's tools, and parse their output.
-    corosync_conf: Parses Corosync's configuration file.
 """

@@ -16,12 +16,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from functools import cached_property
 
 from eip_agent.config import Settings
-from eip_agent.pacemaker.crm_mon import (
-    OUTVOTED_VALUE,
-    REMOTE_AGENT,
-    get_base_name,
-    get_cluster_options,
-)
+from eip_agent.pacemaker.crm_mon import REMOTE_AGENT, get_base_name, get_cluster_options
 from eip_agent.system import QUERY_TIMEOUT_SECONDS, CommandError, CommandResult, check_command
 
 _MAX_TRANSITIONS = 4
@@ -80,12 +75,7 @@ class Cib:
     @classmethod
     def copy_live(cls, settings: Settings, folder: str) -> Cib:
         """Copy the live CIB. If it is large, omit resources unrelated to `settings.resources`."""
-        root = query_live_cib(settings.resources)
-        # Predictions decide who should have the quorum device's vote, so they must ignore the ban
-        # that results from not having it. Otherwise, a recall would be its own justification.
-        for attribute in root.iterfind(f"status//nvpair[@value='{OUTVOTED_VALUE}']"):
-            attribute.set("value", "ignored")
-        return cls(settings, folder, "cib", root)
+        return cls(settings, folder, "cib", query_live_cib(settings.resources))
 
     @cached_property
     def root(self) -> ET.Element:

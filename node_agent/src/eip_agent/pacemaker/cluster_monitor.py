@@ -367,10 +367,6 @@ class ClusterMonitor:
                 )
                 self._store.update(pacemaker=view, corosync=corosync)
             self._store.cluster_wake.set()
-            if snapshot.quorum_vote.ballot:  # Set only if this agent is Corosync's quorum device.
-                # The quorum device checks the arbiter's status for this node's latest reports.
-                # Refresh the status now, because an old copy would suggest that they were lost.
-                self._store.status_wake.set()
         return self._settings.link_seconds
 
     def _read_links(

@@ -14,7 +14,6 @@ from functools import partial
 
 from eip_agent.log import CallStatus
 from eip_agent.node_state import NEVER, ClusterView, NodeState
-from eip_agent.pacemaker.corosync_conf import count_nodes, get_value
 from eip_agent.pacemaker.crm_mon import parse_quorum_mode
 from eip_agent.system import (
     QUERY_TIMEOUT_SECONDS,
@@ -34,9 +33,6 @@ except MemoryError:
     # file, which a hardened machine does not allow.
     ctypes = None  # type: ignore[assignment]
 
-COROSYNC_CONF = "/etc/corosync/corosync.conf"
-# The value of `quorum.device.model` that selects this agent as the quorum device.
-QDEVICE_MODEL = "eip_arbiter"
 
 # The time limit for a link query, which a hung Corosync would otherwise block forever.
 _LINK_TIMEOUT_SECONDS = 2.0
@@ -215,38 +211,6 @@ def parse_cfgtool(text: str) -> dict[int, bool]:
     }
 
 
-def count_qdevice_nodes(conf: str) -> int:
-    """Return the number of nodes in a cluster that uses this agent as its quorum device.
-
-    `conf` is the text of corosync.conf. Return 0 if it configures no device or a different device.
-    """
-    return count_nodes(conf) if get_value(conf, "quorum.device.model") == QDEVICE_MODEL else 0
-
-
-def read_qdevice_node_count() -> int:
-    """Return the number of nodes in the local corosync.conf.
-
-    Return 0 if the file is unreadable or does not configure this agent as the quorum device.
-    """
-    return count_qdevice_nodes(read_conf())
-
-
-def read_sync_timeout_ms() -> int:
-    """Return the quorum device's `sync_timeout` in corosync.conf, or else Corosync's default."""
-    match = re.match(r"\+?[0-9]+", get_value(read_conf(), "quorum.device.sync_timeout"))
-    return int(match[0]) if match else 30_000
-
-
-def read_conf() -> str:
-    """Return the text of the local corosync.conf, or "" if the file is unreadable."""
-    try:
-        # The daemon reads this file every few seconds, and a text stream would cost more CPU time.
-        with open(COROSYNC_CONF, "rb", buffering=0) as file:
-            return file.readall().decode("latin-1")
-    except OSError:
-        return ""
-
-
 def find_unconfigured(snapshot: NodeState, system: System = REAL_SYSTEM) -> tuple[str, ...]:
     """Return the IDs of the arbiter's instances that are not in Corosync's configured node list.
 
@@ -309,11 +273,7 @@ def is_quorate_without(quorumtool_output: str, node_ids: Collection[int]) -> boo
     if totals.keys() != {"Total votes", "Quorum"} or not set(node_ids) <= votes_by_id.keys():
         return None
     remaining_votes = int(totals["Total votes"]) - sum(votes_by_id[node_id] for node_id in node_ids)
-    # With `two_node` (the "2Node" flag), any remaining vote is enough, even if "Quorum" shows a
-    # higher number. A quorum device raises that number, but only while both nodes are members.
-    if remaining_votes >= int(totals["Quorum"]) or (
-        remaining_votes and " 2Node " in quorumtool_output
-    ):
+    if remaining_votes >= int(totals["Quorum"]):
         return True
     # With `auto_tie_breaker` or `last_man_standing`, the remaining nodes may keep or regain quorum.
     return None if _DYNAMIC_QUORUM_FLAGS.search(quorumtool_output) else False

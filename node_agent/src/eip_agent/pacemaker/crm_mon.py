@@ -35,10 +35,6 @@ INSTANCE_ATTRIBUTE = "eip-arbiter-instance"
 """The node attribute in which each agent publishes its EC2 instance ID and its grants."""
 UNREACHABLE_SUFFIX = "-unheard"
 """Appended to the attribute's value while the node's reports do not reach the arbiter on AWS."""
-OUTVOTED_VALUE = "outvoted"
-"""The attribute's value on a node whose partition has lost the quorum device's vote."""
-OUTVOTED_CONSTRAINT = "eip-arbiter-outvoted"
-"""The ID of the location constraint that bans all resources from an outvoted node."""
 MOVE_BAN_PREFIX = "eip-arbiter-move-"
 """The prefix of the IDs of the location constraints that move a service for a failover request."""
 MERGE_BAN_PREFIX = "eip-arbiter-merge-"
@@ -130,7 +126,6 @@ def parse_crm_mon(text: str, node_name: str, watched: Iterable[str]) -> ClusterV
         node_name=local_name,
         health_problems=("Pacemaker node health is red",) if is_health_red else (),
         is_in_transition=any(map(_is_in_transition, root.iter("resource"))),
-        has_services=any(_is_service_on(each, local_name) for each in root.iter("resource")),
         membership=membership,
         resources=_parse_resources(root, local_name, membership.node_ids, watched),
         may_fence=not is_fencing_disabled(root),
@@ -659,15 +654,6 @@ def _get_state_from_history(node: str, instance_id: str, root: ET.Element) -> st
 def _is_in_transition(instance: ET.Element) -> bool:
     """Return True if a resource is being started, stopped, promoted, demoted or migrated."""
     return any(instance.get(name, "") in _TRANSITIONAL_ROLES for name in ("role", "pending"))
-
-
-def _is_service_on(instance: ET.Element, node: str) -> bool:
-    """Return True if a resource is active on the node, unless an operator made it unmanaged.
-
-    A resource whose stop failed also appears as unmanaged, but the peer would start it.
-    """
-    is_managed = "true" in (instance.get("managed"), instance.get("failed"))
-    return is_managed and any(each.get("name") == node for each in instance.iter("node"))
 
 
 def find_running_nodes(root: ET.Element, name: str) -> frozenset[str]:

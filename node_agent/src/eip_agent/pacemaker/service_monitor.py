@@ -19,7 +19,6 @@ from typing import Callable
 from eip_contract.report import OUTAGE_GRACE_MS, MissingService, ReasonCode
 from eip_contract.service import ServiceStatus
 from eip_contract.validation import NAME_PATTERN
-from eip_contract.vote import RECALLED
 
 from eip_agent.node_state import NEVER, NodeState, Service, Services
 from eip_agent.ownership import MANAGED_STATES, SETTLED_STATES
@@ -205,8 +204,6 @@ class ServiceMonitor:
         reported fault remains until the service runs, so that a retry does not resolve its alert.
         """
         now, reported = snapshot.poll.read_at, snapshot.services.get(name).missing
-        if snapshot.quorum_vote.state == RECALLED:
-            return reported  # The recall stops the IP, which hides the fault that caused it.
         if missing is None or not missing.is_fault or (reported and reported.is_fault):
             return missing
         missing_seconds = now - self._missing_since[name]

@@ -17,7 +17,6 @@ from eip_contract.report import RequestProgress
 
 from eip_agent.aws.client import AwsClock
 from eip_agent.config import Settings
-from eip_agent.heartbeat import Reporter
 from eip_agent.log import Logger
 from eip_agent.node_state import NodeState, Services
 from eip_agent.ownership import is_view_current
@@ -39,12 +38,7 @@ from eip_agent.pacemaker.cluster_monitor import (
     Links,
     is_uninstalled,
 )
-from eip_agent.pacemaker.corosync import (
-    CommandLinks,
-    LibraryLinks,
-    find_unconfigured,
-    read_qdevice_node_count,
-)
+from eip_agent.pacemaker.corosync import CommandLinks, LibraryLinks, find_unconfigured
 from eip_agent.pacemaker.forecast.updater import ForecastUpdater, Predictor, predict_live
 from eip_agent.pacemaker.service_monitor import ServiceMonitor, ServiceReader
 from eip_agent.state_store import StateStore
@@ -72,8 +66,6 @@ class PacemakerEnvironment:
         read_services: Determines the watched resources' services from a poll and the CIB.
         predict: Runs Pacemaker's scheduler on a copy of the CIB.
         links: Polls Corosync's links.
-        quorum_device_nodes: Returns the number of nodes in corosync.conf if that file configures
-            the arbiter as the quorum device, and 0 otherwise.
     """
 
     crm_mon: CrmMon
@@ -81,7 +73,6 @@ class PacemakerEnvironment:
     read_services: Callable[[NodeState], Services]
     predict: Predictor
     links: Links
-    quorum_device_nodes: Callable[[], int]
 
 
 def build_pacemaker_environment(settings: Settings) -> PacemakerEnvironment:
@@ -92,7 +83,6 @@ def build_pacemaker_environment(settings: Settings) -> PacemakerEnvironment:
         read_services=ServiceReader(settings.resources).read,
         predict=predict_live,
         links=_open_links(settings),
-        quorum_device_nodes=read_qdevice_node_count,
     )
 
 
@@ -119,8 +109,6 @@ class PacemakerSource:
         store: The state that the daemon's threads share.
         settings: The agent's configuration.
         environment: The interfaces to Pacemaker and Corosync.
-        reporter: Sends numbered reports to the arbiter. The quorum device uses the numbers to check
-            which reports have arrived.
         clock: The time according to AWS, which determines when a failover request expires.
     """
 
@@ -130,11 +118,10 @@ class PacemakerSource:
         settings: Settings,
         environment: PacemakerEnvironment,
         *,
-        reporter: Reporter,
         clock: AwsClock,
     ) -> None:
         self._store, self._settings = store, settings
-        self._environment, self._reporter, self._clock = environment, reporter, clock
+        self._clock = clock
         self._system = system = store.system
 
         self._writer = writer = CibWriter(system, store.snapshot)
@@ -176,8 +163,7 @@ class PacemakerSource:
         )
 
     def run_first_poll(self) -> None:
-        """Start the quorum device if it is configured, then poll Corosync and Pacemaker."""
-        self._start_quorum_device()
+        """Poll Corosync and Pacemaker."""
         # The two polls depend on each other. The Pacemaker poll needs to know whether Corosync is
         # stopped, which the first link poll finds out. The second link poll then queries the node
         # IDs that Pacemaker returned.
@@ -252,20 +238,6 @@ class PacemakerSource:
         """Return True if Pacemaker confirms that no resource uses `ocf:eip-arbiter:eip`."""
         return is_uninstalled(self._store.snapshot(), self._system)
 
-    def _start_quorum_device(self) -> None:
-        """Start the quorum device's thread if the device is configured and not yet running.
-
-        The import is lazy to save memory on nodes that do not use the device.
-        """
-        # `ballot` holds the device's request for the arbiter's vote. It is set from the creation of
-        # the device until its thread ends, so it also shows whether the device is running.
-        is_running = self._store.peek().quorum_vote.ballot is not None
-        if not is_running and self._environment.quorum_device_nodes():
-            from eip_agent.pacemaker.actions.qdevice import QuorumDevice  # noqa: PLC0415
-
-            device = QuorumDevice(self._store, self._settings, self._reporter)
-            self._system.start_thread(device.run)
-
     def _poll_node_list(self) -> float:
         """Store the instances that Corosync does not list. Return the seconds to the next poll."""
         snapshot = self._store.peek()
@@ -275,8 +247,6 @@ class PacemakerSource:
 
     def _run_actions(self) -> float:
         """Make the changes in Pacemaker that are due. Return the seconds until the next run."""
-        # The quorum device can be added to corosync.conf while the daemon is running.
-        self._start_quorum_device()
         snapshot = self._store.snapshot()
         self._cleanup.step(snapshot)
         with self._store.changed:

@@ -5,11 +5,10 @@ from __future__ import annotations
 import pytest
 from eip_agent.node_state import Placement
 from eip_agent.pacemaker.corosync import is_quorate_without
-from eip_agent.tools.setup.quorum_device import _build_outvoted_constraint
 from eip_contract.report import ReasonCode
 
 from tests.support.agent.cibs import cib
-from tests.support.agent.offline_cluster import BAN_ON_N2, EIP, TWO_NODES, OfflineCluster, votes
+from tests.support.agent.offline_cluster import EIP, TWO_NODES, OfflineCluster, votes
 
 
 def test_no_node_takes_over_without_quorum_unless_policy_is_ignore(cluster: OfflineCluster) -> None:
@@ -55,10 +54,3 @@ def test_quorum_after_node_loss_is_computed_from_votes(
     text: str, lost: list[int], quorate: bool | None
 ) -> None:
     assert is_quorate_without(text, lost) is quorate
-
-
-def test_forecast_ignores_only_the_ban_of_an_outvoted_node(cluster: OfflineCluster) -> None:
-    rule, transient = _build_outvoted_constraint("stop"), {"n2": "eip-arbiter-instance=outvoted"}
-    assert cluster.predict(cib(EIP, constraints=rule, transient=transient)).could_run
-    banned = cib(EIP, constraints=rule + BAN_ON_N2.format("eip"), transient=transient)
-    assert cluster.predict(banned).reason == "constraint avoid bans eip"

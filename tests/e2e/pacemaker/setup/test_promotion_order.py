@@ -10,7 +10,7 @@ import pytest
 from eip_agent.config import Settings
 from eip_agent.pacemaker.cib import Cib
 from eip_agent.pacemaker.constraints import find_reachable
-from eip_agent.pacemaker.crm_mon import OUTVOTED_CONSTRAINT, find_running_nodes
+from eip_agent.pacemaker.crm_mon import find_running_nodes
 from eip_agent.pacemaker.promotion_order import MissingOrder, find_missing_orders
 from eip_agent.tools.doctor.resource_checks import check_resource
 from eip_agent.tools.setup.configuration import Configuration
@@ -296,12 +296,3 @@ def test_order_does_not_keep_the_ip_stopped_if_nothing_is_promoted(
     assert cluster.is_started_after_promotion("eip")
     lagging = cluster.cib.with_attributes("lagging", {"n2": NOT_PROMOTABLE})
     assert find_running_nodes(lagging.converge(["--node-fail=n1"]).status, "eip") == {"n2"}
-
-
-def test_doctor_is_satisfied_after_its_remediation_with_the_quorum_device(tmp_path: Path) -> None:
-    device = f"<rsc_location id='{OUTVOTED_CONSTRAINT}' rsc='eip' node='n1' score='0'/>"
-    cluster = Cluster(tmp_path, DB + EIP, FOLLOWS + device)
-    expected = cluster.list_warnings()
-    expected.remove("Run: eip-agent setup")
-    cluster.apply(cluster.plan())
-    assert cluster.list_warnings() == expected

@@ -184,7 +184,7 @@ class SetupRunner:
 
     def run(self, **options: object) -> tuple[int, str]:
         """Run `eip-agent setup --yes`, and return its exit status and output."""
-        unset = dict.fromkeys(("leave", "quorum_device", "service", "dry_run", "accept_unknown"))
+        unset = dict.fromkeys(("leave", "service", "dry_run", "accept_unknown"))
         unset["force"] = False
         arguments = Namespace(**{**unset, "shell": "crm", "option": [], "yes": True, **options})
         before = self.live.read_text()

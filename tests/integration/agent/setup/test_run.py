@@ -26,7 +26,7 @@ INJECTION = " --filters file:///etc/shadow"
 
 @pytest.fixture
 def leave(tmp_path: Path) -> procedure.Setup:
-    arguments = Namespace(shell="pcs", leave="", quorum_device=None)  # noqa: S604 - the --shell option
+    arguments = Namespace(shell="pcs", leave="")  # noqa: S604 - the --shell option
     return procedure.Setup(Settings(), arguments, str(tmp_path))
 
 

@@ -331,30 +331,3 @@ def test_dead_cib_daemon_is_not_reported_as_acl_problem() -> None:
     view = parse_crm_mon((SAMPLES / "no_cib_daemon.xml").read_text(), "n1", ["eip"])
     reason = "crm_mon reported 'Could not connect to the CIB: Transport endpoint is not connected'"
     assert (view.state, view.error) == ("unknown", reason)
-
-
-@pytest.mark.parametrize(
-    ("sample", "node", "expected"),
-    [("healthy", "n1", True), ("healthy", "n2", False), ("failed_stop_blocked", "n1", True)],
-)
-def test_node_has_services_until_they_have_stopped(
-    sample: str, node: str, *, expected: bool
-) -> None:
-    assert parse_sample(sample, node).has_services is expected
-
-
-@pytest.mark.parametrize(
-    ("attributes", "expected"),
-    [
-        ('role="Stopping" managed="true"', True),
-        ('role="Unpromoted" managed="true"', True),
-        ('role="Started" managed="false" failed="true"', True),
-        ('role="Started" managed="false" failed="false"', False),
-    ],
-)
-def test_unwatched_clone_is_a_service_unless_an_operator_made_it_unmanaged(
-    attributes: str, *, expected: bool
-) -> None:
-    clone = f'<clone id="c"><resource id="db" {attributes}><node name="n2"/></resource></clone>'
-    text = (SAMPLES / "healthy.n2.xml").read_text().replace("<resources>", f"<resources>{clone}")
-    assert parse_crm_mon(text, "n2", ["eip"]).has_services is expected

@@ -251,16 +251,6 @@ def test_concurrent_requests_both_run_and_the_failure_is_reported() -> None:
     assert driver.progress == "failed: vip failed on n1"
 
 
-def test_forced_move_waits_without_idle_timeout_while_the_peer_has_the_vote() -> None:
-    refused = [
-        state_with_request(now, force=True, quorum_vote__state="refused") for now in range(60)
-    ]
-    cleanup = "--cleanup --resource web --node n1"
-    assert run_steps(*refused) == ([cleanup], "seen: none")
-    voting = state_with_request(61, force=True, quorum_vote__state="lent")
-    assert run_steps(*refused, voting)[0] == [cleanup, BAN]
-
-
 def test_only_a_forced_request_moves_a_service_whose_resources_are_unknown() -> None:
     unknown: dict[str, Any] = {"services__error": "KeyError", "services__read_at": -1.0}
 

@@ -100,14 +100,6 @@ def test_failed_start_is_reported_while_pacemaker_retries(harness: Harness) -> N
     assert report_service(harness, "failed", 70, is_in_transition=True) == "failed"
 
 
-def test_failed_service_stays_reported_while_a_recall_stops_the_ip(harness: Harness) -> None:
-    assert report_service(harness, "failed", 60) == "failed"
-    update_store(harness.store, quorum_vote__state="recalled")
-    assert report_service(harness, "", 60) == "failed"
-    update_store(harness.store, quorum_vote__state="refused")
-    assert report_service(harness, "", 2) == ""
-
-
 def test_only_a_new_poll_ends_the_grace_period(harness: Harness) -> None:
     assert report_service(harness, "stopped", 1) == ""
     harness.now += 60

@@ -25,9 +25,9 @@ class StoppedClock(System):
 def build_source(folder: Path) -> tuple[PacemakerSource, StateStore]:
     store = StateStore("n1", "i-1", RuntimeFiles(str(folder)), StoppedClock())
     store.report_interval_seconds = Settings.report_seconds
-    environment = Mock(quorum_device_nodes=lambda: 0)
+    environment = Mock()
     environment.crm_mon.poll.return_value = ClusterView(), ""
-    return PacemakerSource(store, Settings(), environment, reporter=Mock(), clock=Mock()), store
+    return PacemakerSource(store, Settings(), environment, clock=Mock()), store
 
 
 def test_poll_error_between_two_runs_of_the_actions_triggers_the_cib_repair(

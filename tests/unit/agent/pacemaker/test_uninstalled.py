@@ -43,9 +43,7 @@ def test_agent_is_not_uninstalled_while_polls_of_pacemaker_fail(
     FakeCommands(tmp_path, monkeypatch).install("crm_mon", f"echo '{AWSEIP}'")
     store = StateStore("n1", "i-1", RuntimeFiles(str(tmp_path)))
     store.update(pacemaker=ClusterView("online"))
-    source = PacemakerSource(
-        store, Settings(), MagicMock(), reporter=MagicMock(), clock=MagicMock()
-    )
+    source = PacemakerSource(store, Settings(), MagicMock(), clock=MagicMock())
     assert source.is_uninstalled()
     store.cluster_polls.record_failure("unreadable", "crm_mon printed invalid XML")
     assert not source.is_uninstalled()

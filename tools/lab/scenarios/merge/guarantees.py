@@ -101,9 +101,8 @@ def _partition_in_outage(
         isolates_holder: True if the active node is the minority, instead of a standby node.
     """
     shape = _get_shape(ctx)
-    loses_quorum = isolates_holder or bool(shape.variant.quorum_policy)
     tries_start = isolates_holder or shape.quorum_policy == "ignore"
-    with _protect(ctx, ctx.active, must_stop=loses_quorum and shape.quorum_policy == "stop"):
+    with _protect(ctx, ctx.active, must_stop=isolates_holder and shape.quorum_policy == "stop"):
         if is_total:
             steps.block_aws(ctx, *ctx.cluster.nodes)
         else:

@@ -28,8 +28,7 @@ class Shape:
     @property
     def quorum_policy(self) -> str:
         """The cluster's `no-quorum-policy`."""
-        variant = self.variant
-        return variant.quorum_policy or variant.properties.get("no-quorum-policy", "ignore")
+        return self.variant.properties.get("no-quorum-policy", "ignore")
 
 
 GROUP = Variant(partial(SlowService, group="service"))
@@ -94,6 +93,4 @@ SHAPES = {
         replace(GROUP, size=3, properties={"no-quorum-policy": "stop"}), max_restarts=0
     ),
     "two-ips": Shape(replace(GROUP, extra_ips=["eip2"])),
-    "quorum-freeze": Shape(replace(GROUP, quorum_policy="freeze"), max_restarts=0),
-    "quorum-stop": Shape(replace(GROUP, quorum_policy="stop"), max_restarts=0),
 }

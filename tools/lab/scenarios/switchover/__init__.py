@@ -17,7 +17,6 @@ _VARIANTS = {
     "web": group.VARIANT,
     "three": clone.VARIANT,
     "paf": POSTGRES,
-    "quorum": replace(POSTGRES, quorum_policy="freeze"),
     "converted": database.CONVERTED_VARIANT,
 }
 

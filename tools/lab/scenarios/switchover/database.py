@@ -174,7 +174,4 @@ SCENARIOS = [
     Scenario("converted-healthy", "The move succeeds with a converted overlay IP", _switch_over),
     Scenario("converted-refuses", "PAF's check works with a converted overlay IP", _refuse),
     Scenario("converted-ip-fails", "PAF's check does not need the routes", _block_aws_on_target),
-    Scenario("quorum-healthy", "The move succeeds with the quorum device", _switch_over),
-    Scenario("quorum-refuses", "PAF's check works with the quorum device", _refuse),
-    Scenario("quorum-target-dies", "The database returns with the vote", _power_off_target),
 ]

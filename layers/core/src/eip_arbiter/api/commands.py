@@ -9,7 +9,6 @@ Terms:
     agent: The daemon on each node that sends status reports to the arbiter.
     holder: The active node, which is the node that a floating IP is assigned to.
     failover request: An operator's pending request to move the service and its IP to another node.
-    quorum device: The arbiter's tie-breaking vote in Corosync, which it gives to one node.
     outbox: The part of a cluster's state that holds new history entries. An entry is saved there in
         the same write as its change, so it cannot be lost. Flushing copies it to the history.
         `silence` and `leave` do not use the outbox; they write to the history after the change.
@@ -195,8 +194,7 @@ def remove_node(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         `outcome` ("removed"), `message` and `instance_id`.
 
     Raises:
-        RefusedError: The node has the quorum device's vote or a floating IP, or is the target of a
-            pending failover request.
+        RefusedError: The node has a floating IP, or is the target of a pending failover request.
     """
     now_ms = deps.arbiter.clock()
     name = payload.read_name("node", "the node to remove")
@@ -206,8 +204,6 @@ def remove_node(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     # Otherwise, search all instances: one that was joined by mistake has never been verified.
     searched = state if state.find_nodes(name) else replace(state, membership=Membership())
     node = find_node(searched, name)
-    if state.vote_holder == node.instance_id:
-        raise RefusedError(f"{node.name} has the quorum device's vote: retry after it expires")
     for address in state.addresses.values():
         label = history.describe_address(address)
         if address.holder == node.instance_id:

@@ -54,7 +54,7 @@ from eip_arbiter.arbitration.history import build_log_fields
 from eip_arbiter.arbitration.mover import Mover
 from eip_arbiter.arbitration.notifications import Notifier
 from eip_arbiter.arbitration.ratelimit import DescribeBackoff, NotTaggedError
-from eip_arbiter.decision import decide, membership, quorum_device, transition
+from eip_arbiter.decision import decide, membership, transition
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import (
     MAX_INCARNATION_AHEAD_SECONDS,
@@ -297,7 +297,7 @@ class Arbiter:
             raise
         self.describe_backoff.record_success(report)
 
-    # Decide: evaluate the rules for the quorum device and for each address.
+    # Decide: evaluate the rules for each address.
 
     def reconcile(self, state: ClusterState) -> ClusterState:
         """Evaluate the rules once for each address of a cluster, and apply the decisions.
@@ -315,7 +315,6 @@ class Arbiter:
             The newest state that this invocation knows.
         """
         try:
-            state = self._update_quorum_vote(state)
             for resource in list(state.addresses):
                 if resource not in state.addresses:
                     continue  # A concurrent tag sync or `leave` command has removed the address.
@@ -345,33 +344,6 @@ class Arbiter:
                 error=str(error),
             )
         return self.flush_outbox(state)
-
-    def _update_quorum_vote(self, state: ClusterState) -> ClusterState:
-        """Decide which node gets the arbiter's tie-breaking Corosync vote, and commit any change.
-
-        The arbiter acts as a quorum device: if the nodes lose contact with each other, its vote
-        decides which partition keeps quorum. The vote is decided before the addresses, because
-        Corosync is waiting for the vote and because the decisions about the addresses depend on it.
-        """
-        update = quorum_device.decide_vote(state, self.policy, now_ms := self.clock())
-        if update is None:
-            return state
-        message = update.message
-        # An update without a message is stored, but gets no history entry and no log line.
-        entry = (
-            history.build_entry(state, None, now_ms, "vote", message)
-            if message is not None
-            else None
-        )
-        new_state = replace(state, votes=update.votes, votes_known_since_ms=update.known_since_ms)
-        outcome = self.store.write(state, new_state, update.read_set, entry)
-        if not isinstance(outcome, Committed):
-            return state
-        if message is not None:
-            self.telemetry.info(
-                "Quorum device vote changed", cluster=state.cluster_id, rule="vote", details=message
-            )
-        return self.flush_outbox(outcome.state)
 
     # Commit: write a decision to the table before EC2 is called.
 

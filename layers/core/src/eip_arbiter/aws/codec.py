@@ -39,7 +39,6 @@ from eip_contract.report import (
 from eip_contract.service import ServiceInstance, ServiceStatus
 from eip_contract.state import to_attribute
 from eip_contract.validation import to_display_name
-from eip_contract.vote import Ballot, Vote
 
 from eip_arbiter.decision.models import (
     Address,
@@ -175,15 +174,6 @@ def _encode_progress(progress: RequestProgress) -> list[str]:
     return [*values, progress.detail] if progress.state == "failed" else values
 
 
-def _build_instance_map_key(name: str, record_type: type[Reply | Vote]) -> Key:
-    """Return the `Key` for a map from instance IDs to named tuples. Each tuple becomes a list."""
-    return Key(
-        name,
-        lambda raw: {instance: _decode_list(record_type, raw[instance]) for instance in raw},
-        lambda values: {instance: list(value) for instance, value in values.items()},
-    )
-
-
 # The stored format of each record. A key must never change, because existing items use it.
 
 NODE = Codec(
@@ -223,7 +213,7 @@ _REPORT = Codec(
     incarnation=key.INCARNATION,
     seq=key.SEQ,
     node_name=key.NODE_NAME,
-    received_at_ms=key.RECEIVED_AT,
+    received_at_ms="t",
     delay_ms=key.DELAY,
     next_report_within_ms="w",
     pacemaker_state=key.PACEMAKER_STATE,
@@ -240,7 +230,6 @@ _REPORT = Codec(
     fencing="fe",
     peers_without_aws="pw",
     externally_managed=key.EXTERNALLY_MANAGED,
-    ballot=Key(key.BALLOT, lambda raw: _decode_list(Ballot, raw)),
     request=Key("o", lambda raw: _decode_list(RequestProgress, raw), _encode_progress),
 )
 _FAILOVER_REQUEST = Codec(
@@ -275,7 +264,11 @@ _ADDRESS = Codec(
     rule="r",
     request=Key(key.REQUEST, _FAILOVER_REQUEST.decode, _FAILOVER_REQUEST.encode),
     ended_requests="eo",
-    replies=_build_instance_map_key(key.REPLIES, Reply),
+    replies=Key(
+        key.REPLIES,
+        lambda raw: {instance: _decode_list(Reply, raw[instance]) for instance in raw},
+        lambda replies: {instance: list(reply) for instance, reply in replies.items()},
+    ),
     granted_at_ms="g",
     consecutive_failovers="n",
     false_drift_count="dn",
@@ -300,7 +293,6 @@ _HISTORY_ENTRY = Codec(
 )
 _TOMBSTONE = Codec(Tombstone, incarnation=key.INCARNATION, seq=key.SEQ, received_at_ms="t")
 _MEMBERSHIP = Codec(Membership, members="m", joining="j", unverified="s", removed="r")
-_VOTES = _build_instance_map_key(key.VOTES, Vote)
 _CLUSTER = Codec(
     ClusterState,
     version=key.VERSION,
@@ -309,8 +301,6 @@ _CLUSTER = Codec(
     paused_by="pb",
     replaced_pause="pr",
     membership=Key("w", _MEMBERSHIP.decode, _MEMBERSHIP.encode),
-    votes=_VOTES,
-    votes_known_since_ms=key.VOTES_KNOWN_SINCE,
 )
 
 
@@ -496,7 +486,7 @@ def encode_state_for_nodes(state: ClusterState) -> dict[str, Any]:
     """Return the attributes of the state item that the agent on each node reads."""
     nodes = state.nodes.values()
     reports = {node.instance_id: encode_report(node.report) for node in nodes if node.report}
-    item = {
+    return {
         key.VERSION: state.version,
         key.TABLE_ID: state.table_id,
         key.PAUSED_UNTIL: state.paused_until_ms,
@@ -505,9 +495,6 @@ def encode_state_for_nodes(state: ClusterState) -> dict[str, Any]:
         key.ADDRESSES: {name: _ADDRESS.encode(ip) for name, ip in state.addresses.items()},
         key.TOMBSTONES: _encode_tombstones(state.tombstones),
     }
-    if state.votes_known_since_ms:
-        item[key.VOTES_KNOWN_SINCE] = state.votes_known_since_ms
-    return (item | {key.VOTES: _VOTES.encode(state.votes)}) if state.votes else item
 
 
 def encode_state_response(state: ClusterState) -> dict[str, Any]:

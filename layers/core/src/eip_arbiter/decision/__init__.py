@@ -9,7 +9,6 @@ pass in everything, and they store and apply the result.
 - `replies` determines the reply to each node that waits for an IP.
 - `transition` applies a decision to an address and checks the invariants.
 - `membership` tracks which instances belong to the cluster.
-- `quorum_device` decides which node gets the arbiter's vote in Corosync.
 """
 
 from __future__ import annotations

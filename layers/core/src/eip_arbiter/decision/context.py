@@ -184,10 +184,8 @@ class RuleContext:
             return "reports that it joined the cluster, but no member has confirmed that"
         if node.nofailover:
             return "is tagged nofailover"
-        return (
-            node.interface_problem(self.address.private_ip_index)
-            or liveness.outvoted_reason(self.state, node)
-            or liveness.in_use_reason(self.state, self.address, self.now_ms)
+        return node.interface_problem(self.address.private_ip_index) or liveness.in_use_reason(
+            self.state, self.address, self.now_ms
         )
 
     def displaced_elastic_ip(self, node: Node) -> str | None:

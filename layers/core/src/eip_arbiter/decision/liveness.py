@@ -282,19 +282,6 @@ def in_use_reason(state: ClusterState, address: Address, now_ms: int) -> str | N
     return None
 
 
-def outvoted_reason(state: ClusterState, node: Node) -> str | None:
-    """Return a reason to deny the node an IP if another node has the quorum device's vote.
-
-    When a two-node cluster is partitioned, the arbiter gives one node an extra Corosync vote, and
-    only that node is allowed to get an IP. Return None if this node or no node has the vote.
-    """
-    # If no node has the vote, the lookup falls back to `node`, so the result is None.
-    vote_holder = state.nodes.get(state.vote_holder, node)
-    if vote_holder is node:
-        return None
-    return f"cannot reach {vote_holder.name}, which has the quorum device's vote"
-
-
 def find_suspecting_peer(state: ClusterState, node: Node, now_ms: int) -> Node | None:
     """Return a peer that lost contact with the node after the node's last report.
 

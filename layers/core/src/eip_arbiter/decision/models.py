@@ -31,7 +31,6 @@ from typing import Any
 from eip_contract.reply import Reply
 from eip_contract.report import NodeReport, RequestProgress, ResourceState
 from eip_contract.state import describe_private_ip_problem, get_private_ip
-from eip_contract.vote import REFUSED, Ballot, Vote
 
 DRIFT_RULE = "R080"
 """The ID of the rule that repairs drift."""
@@ -159,7 +158,6 @@ class LastReport:
         is_uninstalled: Whether the agent stopped because the cluster no longer uses the arbiter.
         externally_managed: The resources whose IP is moved by another resource agent, such as
             awseip.
-        ballot: The state of the node's quorum device, if it has one.
         unconfigured: The IDs of the instances that are not in the node's Corosync node list.
         agent_version: The release of the agent. It is "" if the agent omits it, and
             while the node awaits a grant.
@@ -185,7 +183,6 @@ class LastReport:
     delay_ms: int = 0
     is_uninstalled: bool = False
     externally_managed: tuple[str, ...] = ()
-    ballot: Ballot | None = None
     unconfigured: tuple[str, ...] = ()
     agent_version: str = ""
     peers_without_aws: tuple[str, ...] = ()
@@ -221,7 +218,6 @@ class LastReport:
             agent_version="" if report.pending_claims else report.agent_version,
             externally_managed=report.externally_managed,
             peers_without_aws=report.peers_without_aws,
-            ballot=report.ballot,
             fencing=dict(report.fencing),
             unconfigured=report.unconfigured,
         )
@@ -427,11 +423,6 @@ class Node:
     def name(self) -> str:
         """Return the Pacemaker node name, or the instance ID if the node has never reported."""
         return self.report.node_name if self.report else self.instance_id
-
-    @property
-    def ballot(self) -> Ballot:
-        """Return the last reported state of the node's quorum device, or an all-zero ballot."""
-        return (self.report and self.report.ballot) or Ballot()
 
     @property
     def instance_id_if_unambiguous(self) -> str:
@@ -679,9 +670,6 @@ class ClusterState:
         paused_by: Who paused the cluster and why, or "" if that was not given.
         replaced_pause: A description of the pause that the current pause replaced, or "".
         membership: The instances that are known to belong to the cluster.
-        votes: The quorum device's response to each node that requested its vote, by instance ID.
-        votes_known_since_ms: A time at which this state already existed, so that it has recorded
-            every vote since. The value is 0 if the cluster has never used the quorum device.
         has_outage: Whether the alert states include an unresolved outage. No decision reads this
             flag. It lets a report trigger the resolution without a read in the steady state.
     """
@@ -697,16 +685,7 @@ class ClusterState:
     paused_by: str = ""
     replaced_pause: str = ""
     membership: Membership = field(default_factory=Membership)
-    votes: Mapping[str, Vote] = field(default_factory=dict)
-    votes_known_since_ms: int = 0
     has_outage: bool = False
-
-    @property
-    def vote_holder(self) -> str:
-        """Return the ID of the instance that has the quorum device's vote, or "" if none has it."""
-        return next(
-            (instance_id for instance_id, vote in self.votes.items() if vote.state != REFUSED), ""
-        )
 
     @property
     def is_empty(self) -> bool:

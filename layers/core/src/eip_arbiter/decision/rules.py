@@ -411,9 +411,8 @@ def target_refusal_reason(context: RuleContext, target: Node, *, force: bool) ->
 
     With `force`, fewer checks apply, and the target may be unhealthy or in standby mode. The target
     must still be reporting, and it must not lack quorum while another node has quorum.
-    The exception is quorum from the quorum device, because a forced request recalls that vote.
     """
-    if context.is_in_minority(target) and not (force and target.ballot.needs_vote):
+    if context.is_in_minority(target):
         for peer in context.state.verified_nodes.values():
             if (
                 peer is not target

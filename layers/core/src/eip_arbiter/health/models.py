@@ -30,7 +30,6 @@ PROBLEM_KINDS = (
     "down",
     "split-brain",
     "multiple-active",
-    "quorum-device",
     "former-node",
     "node",
     "failover",

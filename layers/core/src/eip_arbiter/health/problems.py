@@ -88,7 +88,6 @@ SAME_FAULT_WINDOW_MS = 300_000
 _EFFECTS_BY_CAUSE = {
     "down": ("node", "failover", "split-brain", "maintenance"),
     "split-brain": ("node", "failover", "multiple-active"),
-    "quorum-device": ("node", "failover"),
     "pause": ("node", "failover", "maintenance"),
     "failover-pending": ("node", "failover"),
     "maintenance": ("node", "failover"),
@@ -661,18 +660,6 @@ class _ProblemFinder:
             message = f"{node.name} cannot read its instance metadata"
             impact = "the node cannot detect that a floating IP was manually moved away from it"
             yield self._build("metadata", node.instance_id, message, impact)
-        if names := readiness.list_nodes_without_quorum_device(context):
-            message = f"quorum device unavailable on {join_names(names)}. Do not stop either node"
-            # This problem hides the node's own problem, so it must offer the fix for that node.
-            node = next(node for node in state.verified_nodes.values() if node.name == names[0])
-            reason = unreachable_reason(context, node)
-            repair = find_repair(context, node, Ec2Findings()) if reason else None
-            repair = repair or build_node_diagnosis(node)
-            details = [f"{node.name} {reason}"] if reason else []
-            problem = self._build(
-                "quorum-device", "", message, *details, severity=WARNING, repair=repair
-            )
-            yield replace(problem, zone=node.zone if reason else "")
         # Only an active node's list counts, because a former node can have any configuration.
         holders = {address.holder for address in state.addresses.values()}
         active_reports = [report for node, report in reachable if node.instance_id in holders]

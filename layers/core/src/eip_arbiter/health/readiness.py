@@ -245,27 +245,6 @@ def is_excluded_on_purpose(context: RuleContext, node: Node, findings: Ec2Findin
     )
 
 
-def list_nodes_without_quorum_device(context: RuleContext) -> list[str]:
-    """Return the sorted names of the nodes that are unable to use the quorum device.
-
-    The quorum device is the arbiter's vote in Corosync. A node's report has a `ballot` only if the
-    node uses the quorum device. The list is empty unless at least one reachable node uses the
-    quorum device, has a peer and suspects no peer.
-    """
-    nodes = context.state.verified_nodes.values()
-    reports = list_reachable_reports(context)
-    if not any(
-        report.ballot and len(report.members) > 1 and not report.suspects for report in reports
-    ):
-        return []
-    return sorted(
-        # A `ring` of 0 means that the node's agent cannot pass the vote on to Corosync.
-        node.name
-        for node in nodes
-        if unreachable_reason(context, node) or not node.ballot.ring
-    )
-
-
 # Failover readiness.
 
 

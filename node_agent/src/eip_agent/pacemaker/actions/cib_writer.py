@@ -34,7 +34,7 @@ MAX_WAIT_SECONDS = 120.0
 # A change that has not been requested for this long is no longer needed. If it is needed again
 # later, it begins a new wait.
 _WAIT_EXPIRY_SECONDS = 30.0
-# The query hangs if the DC has just failed, and the same thread must apply the quorum vote.
+# The query hangs if the DC has just failed, and the same thread must make all other changes.
 _DC_QUERY_TIMEOUT_SECONDS = 2.0
 # The pause before the DC is queried again, unless it was idle.
 _DC_QUERY_INTERVAL_SECONDS = 0.5

@@ -23,7 +23,6 @@ from dataclasses import dataclass, field
 from eip_contract.report import RequestProgress
 from eip_contract.service import INTERRUPTED_STATES
 from eip_contract.state import AddressStatus
-from eip_contract.vote import REFUSED
 
 from eip_agent.log import Logger
 from eip_agent.node_state import NodeState, ResourceStatus
@@ -152,10 +151,7 @@ class FailoverRequests:
         if not request.has_begun and request.progress.id in snapshot.resources.move_bans:
             self._record_beginning(snapshot, request)  # The agent has restarted during the move.
         is_starting = get_resource_state(snapshot, address.resource) == "starting"
-        # Nothing can start here until the peer returns the quorum device's vote, which takes as
-        # long as its services need to stop. Only the request's own timeout limits that wait.
-        is_refused = snapshot.quorum_vote.state == REFUSED
-        if snapshot.pacemaker.is_in_transition or is_starting or is_refused:
+        if snapshot.pacemaker.is_in_transition or is_starting:
             request.last_activity_at = snapshot.now
         is_leaving = snapshot.node_name in _find_banned_nodes(snapshot, service)
         if not service.missing and not is_leaving:
@@ -203,7 +199,7 @@ class FailoverRequests:
         blocker = _find_scheduler_blocker(snapshot, address, request.ready_at)
         if blocker := blocker or _find_failure_blocker(snapshot, service):
             return blocker if _has_timed_out(snapshot, request) else ""
-        if snapshot.quorum_vote.state == REFUSED or self._bans.is_view_outdated(snapshot):
+        if self._bans.is_view_outdated(snapshot):
             return ""
         move = Move(
             request.progress.id,

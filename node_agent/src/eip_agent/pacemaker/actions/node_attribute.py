@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from eip_contract.vote import RECALLED, REFUSED
-
 from eip_agent.config import Settings
 from eip_agent.log import Logger
 from eip_agent.node_state import NEVER, Grant, NodeState
 from eip_agent.ownership import get_own_grant, is_view_current
 from eip_agent.pacemaker.actions.cib_writer import CibWriter
-from eip_agent.pacemaker.crm_mon import INSTANCE_ATTRIBUTE, OUTVOTED_VALUE, UNREACHABLE_SUFFIX
+from eip_agent.pacemaker.crm_mon import INSTANCE_ATTRIBUTE, UNREACHABLE_SUFFIX
 from eip_agent.report_rules import is_arbiter_receiving
 
 logger = Logger(__name__)
@@ -19,8 +17,6 @@ logger = Logger(__name__)
 
 # How long to wait before rewriting an instance ID attribute that Pacemaker still does not show.
 _ATTRIBUTE_RETRY_SECONDS = 30.0
-# The time allowed for a node to finish rejoining the cluster after a partition.
-_REJOIN_SECONDS = 10.0
 # If an ACL denies writing the attribute during a join, Pacemaker 2.1.5 leaves a CIB section without
 # an ID. That section hides all attributes of the node from the scheduler, even a shutdown request.
 _MALFORMED_SECTION = "//transient_attributes[not(@id)]"
@@ -37,26 +33,18 @@ class NodeAttribute:
       arbiter has moved here, `,<resource>:<table ID>:<term>` follows. After a merge, that shows a
       former active node that it has lost the IP, even if it cannot reach the arbiter.
     - The same text followed by `UNREACHABLE_SUFFIX` while the arbiter does not receive them.
-    - `OUTVOTED_VALUE` while the arbiter, as the quorum device, votes for the other partition.
-      A location constraint then stops this node's resources, which `no-quorum-policy=freeze`
-      would leave running.
     """
 
     def __init__(self, settings: Settings, writer: CibWriter) -> None:
         self._settings, self._writer = settings, writer
         # When a Pacemaker poll last failed, and the last such time that `step` has followed up on.
         self._poll_error_at = self._handled_poll_error_at = NEVER
-        # The last time that the quorum device voted for the other node, or that the attribute still
-        # said so.
-        self._outvoted_at = NEVER
         # The last write attempt: its time, whether the arbiter was receiving this node's reports
         # then, the grants, and its error message (empty on success).
         self._attempted_at = NEVER
         self._was_reporting = False
         self._attempted_grants: Mapping[str, Grant] = {}
         self._last_error = ""
-        # The phase at the last successful write: "outvoted", "rejoining" or "normal".
-        self._written_phase = "normal"
 
     def record_poll_error(self, now: float) -> None:
         """Remember a failed Pacemaker poll, because the error can end before the next `step`."""
@@ -65,10 +53,6 @@ class NodeAttribute:
     def step(self, snapshot: NodeState) -> None:
         """Write the attribute if Pacemaker does not show the correct value."""
         is_reporting = is_arbiter_receiving(snapshot, self._settings)
-        # This node is outvoted if the arbiter, as the quorum device, votes for the other node.
-        # A recall has the same effect, because the services must stop before the vote can move.
-        is_outvoted = is_reporting and snapshot.quorum_vote.state in (REFUSED, RECALLED)
-        phase = self._update_vote_phase(snapshot.now, is_outvoted=is_outvoted)
         # Determine what the attribute's current value in Pacemaker says about this node.
         shows_id = snapshot.instance_id in snapshot.membership.instance_ids
         shows_reporting = snapshot.node_name in snapshot.membership.reporting
@@ -86,24 +70,22 @@ class NodeAttribute:
                 self._handled_poll_error_at = error_at
                 self._attempted_at = NEVER  # The repair may have deleted the last write.
 
-        should_show_id = not is_outvoted  # `OUTVOTED_VALUE` replaces the instance ID.
-        grants = self._get_grants(snapshot) if should_show_id else {}
+        grants = self._get_grants(snapshot)
         is_correct = (
-            shows_id == should_show_id
+            shows_id
             and shows_reporting == is_reporting
             and not _list_unpublished(snapshot, grants)
             and not _shows_ended_manual_failover(snapshot, grants)
         )
-        if not is_view_current(snapshot) or (is_correct and phase == self._written_phase):
+        if not is_view_current(snapshot) or is_correct:
             self._attempted_at = NEVER  # The next write does not have to wait.
         elif (
-            phase != self._written_phase
-            or is_reporting != self._was_reporting
+            is_reporting != self._was_reporting
             or grants != self._attempted_grants
             or snapshot.now - self._attempted_at >= _ATTRIBUTE_RETRY_SECONDS
         ):
             # A new value is written immediately. The same value is retried only after a delay.
-            self._write(snapshot, phase, grants, is_reporting=is_reporting)
+            self._write(snapshot, grants, is_reporting=is_reporting)
 
     def _get_grants(self, snapshot: NodeState) -> dict[str, Grant]:
         """Return the grants to publish, by resource."""
@@ -113,50 +95,24 @@ class NodeAttribute:
             if name in snapshot.resources.ip_resources and (grant := get_own_grant(snapshot, name))
         }
 
-    def _update_vote_phase(self, now: float, *, is_outvoted: bool) -> str:
-        """Return this node's phase in losing and regaining the quorum device's vote.
-
-        The phase is "outvoted" while the device votes for the other node. It is then "rejoining"
-        for `_REJOIN_SECONDS`, and "normal" after that.
-
-        `step` writes the attribute at each change of phase, so "rejoining" causes a second write of
-        the instance ID. Pacemaker's designated controller (DC) can miss the first write during the
-        join, even though this node shows the new value.
-        """
-        # The rejoin period starts only after a write has replaced `OUTVOTED_VALUE`.
-        if is_outvoted or self._written_phase == "outvoted":
-            self._outvoted_at = now
-        if is_outvoted:
-            return "outvoted"
-        return "rejoining" if now - self._outvoted_at < _REJOIN_SECONDS else "normal"
-
     def _write(
-        self, snapshot: NodeState, phase: str, grants: Mapping[str, Grant], *, is_reporting: bool
+        self, snapshot: NodeState, grants: Mapping[str, Grant], *, is_reporting: bool
     ) -> None:
-        if phase == "outvoted":
-            value = OUTVOTED_VALUE
-        else:
-            # The time makes each value unique. Pacemaker does not write an unchanged value to the
-            # CIB, even if the CIB lost that value during a join.
-            suffix = "" if is_reporting else UNREACHABLE_SUFFIX
-            terms = "".join(f",{name}:{table}:{term}" for name, (table, term) in grants.items())
-            value = f"{snapshot.instance_id}@{snapshot.now:.0f}{terms}{suffix}"
+        # The time makes each value unique. Pacemaker does not write an unchanged value to the CIB,
+        # even if the CIB lost that value during a join.
+        suffix = "" if is_reporting else UNREACHABLE_SUFFIX
+        terms = "".join(f",{name}:{table}:{term}" for name, (table, term) in grants.items())
+        value = f"{snapshot.instance_id}@{snapshot.now:.0f}{terms}{suffix}"
         command = ["attrd_updater", "--name", INSTANCE_ATTRIBUTE, "--update", value]
-        # The quorum vote decides whether this node may run resources at all, so it never waits.
-        is_vote = "outvoted" in (phase, self._written_phase)
         is_awaited = bool(
             snapshot.resources.duplicates.keys() & _list_unpublished(snapshot, grants)
         )
-        result = self._writer.write(
-            "instance attribute", command, urgent=is_vote, ends_duplicate=is_awaited
-        )
+        result = self._writer.write("instance attribute", command, ends_duplicate=is_awaited)
         if result.is_postponed:
             return
         self._attempted_at, self._was_reporting = snapshot.now, is_reporting
         self._attempted_grants = grants
-        if not result.error:
-            self._written_phase = phase
-        elif not self._last_error:  # Log only the first of consecutive failures.
+        if result.error and not self._last_error:  # Log only the first of consecutive failures.
             logger.warning("Cannot set the instance ID node attribute", reason=result.error)
         self._last_error = result.error
 

@@ -17,8 +17,6 @@ exclude a node, use a Pacemaker constraint or the `nofailover` tag (see the arbi
   request that would lift a ban, if the arbiter caused that ban by refusing a start.
 - Decide whether another node could serve after EC2 has denied a move. Only then does the arbiter
   fail the start on the move's target, so that Pacemaker tries another node.
-- Decide whether to recall its vote from the node, when the arbiter is the quorum device of a
-  partitioned two-node cluster.
 
 Pacemaker's own scheduler evaluates the rules, scores, fail counts and constraints on a copy of the
 CIB. Its simulation assumes that all starts and fencing actions succeed, so this module checks those

@@ -99,7 +99,7 @@ class ForecastUpdater:
         xml = _TIMESTAMP_ELEMENTS.sub("", snapshot.poll.crm_mon_xml)
         placements = snapshot.forecast.placements.values()
         unmet = find_unmet({each for placement in placements for each in placement.requirements})
-        inputs = xml, holders, self._votes, snapshot.quorum_vote.is_cast, unmet
+        inputs = xml, holders, self._votes, unmet
         if inputs != self._inputs:
             self._inputs, self._changed_at, self._due_at = inputs, now, min(self._due_at, now)
         if now >= max(self._due_at, self._cooldown_until) and not self._should_wait(snapshot):

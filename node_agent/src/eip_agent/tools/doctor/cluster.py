@@ -3,9 +3,9 @@
 The checks ask the cluster's own tools for the effective values, because defaults, rules and
 precedence make the configuration text an unreliable source.
 
-The arbiter is the service on AWS that moves each floating IP between the cluster's nodes. In a
-two-node cluster, the arbiter can also act as Corosync's quorum device. `cib` is a copy of the live
-CIB: `cib.root` is its XML, and `cib.status` is the XML output of `crm_mon` for that copy.
+The arbiter is the service on AWS that moves each floating IP between the cluster's nodes. `cib` is
+a copy of the live CIB: `cib.root` is its XML, and `cib.status` is the XML output of `crm_mon` for
+that copy.
 """
 
 from __future__ import annotations
@@ -15,7 +15,6 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
 from eip_contract.fencing import FAILED, PENDING, REQUIRED
-from eip_contract.vote import SYNC_TIMEOUTS_MS
 
 from eip_agent.node_state import ClusterView, FencingProgress
 from eip_agent.pacemaker.cib import (
@@ -25,12 +24,7 @@ from eip_agent.pacemaker.cib import (
     get_fencing_option_name,
     parse_xml,
 )
-from eip_agent.pacemaker.corosync import (
-    QDEVICE_MODEL,
-    count_qdevice_nodes,
-    is_quorate_without,
-    parse_member_ids,
-)
+from eip_agent.pacemaker.corosync import is_quorate_without, parse_member_ids
 from eip_agent.pacemaker.crm_mon import (
     MERGE_BAN_PREFIX,
     find_other_ip_agents,
@@ -62,10 +56,7 @@ from eip_agent.tools.doctor.service import check_service_resources
 from eip_agent.tools.setup.configuration import Configuration
 from eip_agent.tools.setup.unknown_agents import find_unknown_movers
 
-TWO_NODES = 2
-QDEVICE_UNIT_PATH = "/etc/systemd/system/corosync-qdevice.service"
-"""The unit that `eip-agent setup --quorum-device` installs, because pcs expects it to exist."""
-
+_TWO_NODES = 2
 _MIN_TOKEN_MS = 500
 _RECOMMENDED_TOKEN_MS = 1000
 # The extra time that the remaining nodes may need after the token and consensus timeouts.
@@ -73,12 +64,6 @@ _ELECTION_MS = 1000
 
 # A line of `corosync-cmapctl`, such as "quorum.two_node (u8) = 1".
 _CMAP_ENTRY = re.compile(r"^(\S+) \(\w+\) = (.*)$", re.MULTILINE)
-# A member in `corosync-quorumtool -s`, such as "1  1  A,V,NMW n1 (local)". The columns are the node
-# ID, the votes, the optional quorum device flags, and the name. The flags mean alive (A), voting
-# (V) and registered (R), and N negates a flag. Node ID 0 is the device itself.
-_MEMBER_ROW = re.compile(
-    r"^ *[1-9]\d* +\d+ +(?:(?P<voting>A,V),\S+ +|N?A,\S+ +|NR +)?(?P<name>.*\S)", re.MULTILINE
-)
 # An error or a warning of `crm_verify`, optionally preceded by a function name in parentheses.
 _CRM_VERIFY_MESSAGE = re.compile(r"^(?:\([a-z_]+\)\s+)?(?:error|warning):\s+(.*)$", re.MULTILINE)
 _CRM_EX_CONFIG = 78  # The exit status of `crm_verify` for an invalid configuration.
@@ -91,24 +76,15 @@ _FENCING_CHECK = "Pacemaker fencing"
 
 
 def check_corosync(
-    cmap_output: str,
-    quorum_output: str,
-    no_quorum_policy: str = "",
-    has_unit_and_constraint: bool = True,
-    *,
-    may_fence: bool = True,
-    conf: str = "",
+    cmap_output: str, quorum_output: str, no_quorum_policy: str = "", *, may_fence: bool = True
 ) -> Iterator[Finding]:
-    """Check Corosync's token timeout, quorum and quorum device.
+    """Check Corosync's token timeout and quorum.
 
     Args:
         cmap_output: The output of `corosync-cmapctl`.
         quorum_output: The output of `corosync-quorumtool -s`.
         no_quorum_policy: Pacemaker's `no-quorum-policy`, or "" if it is unknown.
-        has_unit_and_constraint: True if both the systemd unit and the location constraint from
-            `eip-agent setup --quorum-device` exist.
         may_fence: False if fencing is known to be disabled.
-        conf: The text of the local corosync.conf, or "" if the file is unreadable.
     """
     cmap = dict(_CMAP_ENTRY.findall(cmap_output))
     token_ms = int(cmap.get("runtime.config.totem.token", "0"))
@@ -120,19 +96,8 @@ def check_corosync(
     yield _check_token(token_ms, consensus_ms, may_fence=may_fence)
 
     node_count = sum(1 for key in cmap if re.fullmatch(r"nodelist\.node\.\d+\.nodeid", key))
-    is_arbiter_quorum_device = cmap.get("quorum.device.model") == QDEVICE_MODEL
-    was_device_enabled = is_arbiter_quorum_device or has_unit_and_constraint
-    if was_device_enabled and conf and not count_qdevice_nodes(conf):
-        yield _report_removed_device(no_quorum_policy)
-    elif is_arbiter_quorum_device:
-        yield from _check_quorum_device(
-            node_count, quorum_output, cmap, no_quorum_policy, has_unit_and_constraint
-        )
-    # `_check_quorum_device` does not check whether this node has quorum. A cluster with that device
-    # therefore needs the general check only to report a loss of quorum.
-    if not is_arbiter_quorum_device or not _is_quorate(quorum_output):
-        is_two_node_set = cmap.get("quorum.two_node") == "1"
-        yield _check_quorum(node_count, is_two_node_set, quorum_output, no_quorum_policy)
+    is_two_node_set = cmap.get("quorum.two_node") == "1"
+    yield _check_quorum(node_count, is_two_node_set, quorum_output, no_quorum_policy)
 
 
 def _check_token(token_ms: int, consensus_ms: int, *, may_fence: bool) -> Finding:
@@ -159,72 +124,6 @@ def _check_token(token_ms: int, consensus_ms: int, *, may_fence: bool) -> Findin
     return ok(check, message)
 
 
-def _get_device_mode(policy: str) -> str:
-    """Return the value of `--quorum-device` that matches a `no-quorum-policy`."""
-    # The other policies, such as `demote`, interrupt a service as `stop` does.
-    return "freeze" if policy in ("freeze", "ignore", "") else "stop"
-
-
-def _report_removed_device(policy: str) -> Finding:
-    """Return the finding for a quorum device that setup enabled, but that corosync.conf lacks."""
-    message = (
-        "the quorum device was enabled, but it is missing from corosync.conf on this node."
-        " Do not stop either node."
-    )
-    remediation = (
-        "If a backup or configuration management restored the file, update that source too."
-        f" Run: eip-agent setup --quorum-device {_get_device_mode(policy)}"
-    )
-    return failure("Quorum device", message, remediation)
-
-
-def _check_quorum_device(
-    node_count: int, quorum_output: str, cmap: Mapping[str, str], policy: str, is_installed: bool
-) -> Iterator[Finding]:
-    """Check a cluster that uses the arbiter as its quorum device.
-
-    `quorum_output` is the output of `corosync-quorumtool -s`. `cmap` has Corosync's running
-    configuration. `policy` is the `no-quorum-policy`, or "" if it is unknown. `is_installed` is
-    True if the device's systemd unit and location constraint exist.
-    """
-    check = "Quorum device"
-    setup_command = "eip-agent setup --quorum-device"
-    mode = _get_device_mode(policy)
-    unavailable = " and ".join(find_nodes_without_device_vote(quorum_output))
-    if unavailable:
-        message = f"the quorum device is unavailable on {unavailable}. Do not stop either node."
-        remediation = (
-            "Check that corosync.conf there has the device and is world-readable, and that"
-            " eip-agent is running and can reach an up-to-date arbiter. A new cluster or table"
-            " needs up to a minute. See QUORUM DEVICE in man eip-agent."
-        )
-        yield failure(check, message, remediation)
-    if node_count != TWO_NODES:
-        message = f"the quorum device requires two nodes, but the cluster has {node_count}"
-        yield failure(check, message, f"Run: {setup_command} off")
-    elif not is_installed or policy == "ignore":
-        message = (
-            "the setup is incomplete: the quorum device requires its location constraint,"
-            f" {QDEVICE_UNIT_PATH}, and a no-quorum-policy other than ignore"
-        )
-        yield failure(check, message, f"Run: {setup_command} {mode}")
-    elif policy and cmap.get("quorum.device.sync_timeout") != str(SYNC_TIMEOUTS_MS[mode]):
-        message = f"no-quorum-policy={policy} requires `sync_timeout: {SYNC_TIMEOUTS_MS[mode]}`"
-        yield failure(check, message, f"Run: {setup_command} {mode}")
-    elif parse_member_ids(quorum_output) and not unavailable:
-        # The check passes only if the output lists members, because empty output proves nothing.
-        yield ok(check, "the quorum device votes on every running node")
-
-
-def find_nodes_without_device_vote(quorum_output: str) -> list[str]:
-    """Return the names of the members that do not have the quorum device's vote.
-
-    `quorum_output` is the output of `corosync-quorumtool -s`. That command appends " (local)" to
-    this node's name, and the result keeps the suffix.
-    """
-    return [row["name"] for row in _MEMBER_ROW.finditer(quorum_output) if not row["voting"]]
-
-
 def _check_quorum(
     node_count: int, is_two_node_set: bool, quorum_output: str, no_quorum_policy: str
 ) -> Finding:
@@ -233,10 +132,10 @@ def _check_quorum(
     `node_count` is the number of configured nodes, `is_two_node_set` is Corosync's `two_node`
     option, and `quorum_output` is the output of `corosync-quorumtool -s`.
     """
-    if is_two_node_set and node_count > TWO_NODES:
+    if is_two_node_set and node_count > _TWO_NODES:
         message = f"two_node is set with {node_count} nodes, so each node has quorum on its own"
         return failure(_QUORUM_CHECK, message, "Remove two_node from corosync.conf.")
-    if node_count < TWO_NODES:
+    if node_count < _TWO_NODES:
         message = "corosync.conf lists no other node"
         return failure(_QUORUM_CHECK, message, "Add the other nodes to the nodelist section.")
     if not _is_quorate(quorum_output):
@@ -270,14 +169,14 @@ def _check_quorum_after_node_loss(
     essential_ids = [str(node_id) for node_id, quorate in quorate_without.items() if not quorate]
     # A cluster with one running member passes, because its failure leaves no node to take over,
     # with or without quorum.
-    if member_count < TWO_NODES or not essential_ids:
+    if member_count < _TWO_NODES or not essential_ids:
         return ok(_QUORUM_CHECK, summary)
 
     message = f"{summary}, but would lose quorum without node {' or '.join(essential_ids)}"
     if no_quorum_policy == "ignore":
         message += "; Pacemaker would continue because no-quorum-policy is ignore"
         return note(_QUORUM_CHECK, message)
-    if member_count == TWO_NODES and "Qdevice" not in quorum_output:
+    if member_count == _TWO_NODES and "Qdevice" not in quorum_output:
         remediation = "Set `two_node: 1` in the quorum section of corosync.conf."
     else:
         remediation = "Check that all nodes and any quorum device vote. Run: corosync-quorumtool -s"

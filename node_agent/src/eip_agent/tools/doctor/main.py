@@ -17,12 +17,7 @@ from eip_agent.config import Settings, SettingsError, load_settings
 from eip_agent.node_state import ClusterView
 from eip_agent.pacemaker.cib import Cib
 from eip_agent.pacemaker.cluster_monitor import CrmMonCommand
-from eip_agent.pacemaker.corosync import read_conf
-from eip_agent.pacemaker.crm_mon import (
-    OUTVOTED_CONSTRAINT,
-    get_cluster_options,
-    is_fencing_disabled,
-)
+from eip_agent.pacemaker.crm_mon import get_cluster_options, is_fencing_disabled
 from eip_agent.tools.doctor import aws, cluster, node
 from eip_agent.tools.doctor.findings import (
     LEVELS,
@@ -151,16 +146,11 @@ def _run_cluster_checks(
     """
     no_quorum_policy = ""  # An empty value means that the policy is unknown.
     may_fence = True
-    has_constraint = True  # Do not report the constraint as missing if the CIB is unreadable.
     with tempfile.TemporaryDirectory(prefix="eip-agent-doctor-") as directory:
         try:
             cib = Cib.copy_live(settings, directory)
             no_quorum_policy = get_cluster_options(cib.status).get("no-quorum-policy", "")
             may_fence = not is_fencing_disabled(cib.status)
-            # `eip-agent setup --quorum-device` creates this constraint. It bans all resources from
-            # an outvoted node, which is a node that has lost the quorum device's vote.
-            constraint = cib.root.find(f".//rsc_location[@id='{OUTVOTED_CONSTRAINT}']")
-            has_constraint = constraint is not None
             pacemaker_findings = list(cluster.check_pacemaker(cib, view, holders, refused_starts))
         except (system.CommandError, OSError) as error:
             message = f"cannot read the CIB: {error}"
@@ -170,9 +160,7 @@ def _run_cluster_checks(
         node.get_output("corosync-cmapctl"),
         node.get_output("corosync-quorumtool", "-s"),
         no_quorum_policy,
-        has_unit_and_constraint=has_constraint and os.path.exists(cluster.QDEVICE_UNIT_PATH),
         may_fence=may_fence,
-        conf=read_conf(),
     )
     return [*corosync_findings, *pacemaker_findings]
 

@@ -11,7 +11,6 @@ from eip_agent.pacemaker import multiple_active
 from eip_agent.pacemaker.cib import Cib
 from eip_agent.pacemaker.constraints import INFINITY, expand, list_pairs
 from eip_agent.pacemaker.crm_mon import (
-    OUTVOTED_CONSTRAINT,
     find_duplicates,
     find_group_or_self,
     find_running_nodes,
@@ -92,10 +91,8 @@ def _check_layout(cib: Cib, ip: str, service: list[str]) -> Iterator[Finding]:
 def _check_quorum_loss(cib: Cib, ip: str) -> Iterator[Finding]:
     """Warn if a loss of quorum stops an overlay IP, which then cannot start without AWS."""
     policy = get_cluster_options(cib.status).get("no-quorum-policy")
-    has_device = cib.root.find(f".//rsc_location[@id='{OUTVOTED_CONSTRAINT}']") is not None
     node_count = len(cib.status.findall("nodes/node[@type='member']"))
-    can_lose_quorum = has_device or node_count > _TWO_NODES
-    if can_lose_quorum and policy in ("stop", "demote"):
+    if node_count > _TWO_NODES and policy in ("stop", "demote"):
         message = (
             f"with no-quorum-policy={policy}, a partition can stop {ip}; an overlay IP then cannot"
             " start again while the arbiter is unreachable, even after the partitions merge"

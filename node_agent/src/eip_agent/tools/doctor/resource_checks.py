@@ -20,12 +20,11 @@ from eip_contract.report import ReasonCode
 
 from eip_agent.config import Settings
 from eip_agent.node_state import Placement
-from eip_agent.pacemaker.cib import Cib, get_fencing_option_name
+from eip_agent.pacemaker.cib import Cib
 from eip_agent.pacemaker.constraints import FALSE_VALUES
 from eip_agent.pacemaker.crm_mon import (
     MERGE_BAN_PREFIX,
     MOVE_BAN_PREFIX,
-    OUTVOTED_CONSTRAINT,
     find_assigned_nodes,
     find_duplicates,
     find_group_or_self,
@@ -34,7 +33,6 @@ from eip_agent.pacemaker.crm_mon import (
     find_running_nodes,
     find_top_level,
     get_base_name,
-    get_cluster_options,
 )
 from eip_agent.pacemaker.forecast.placement import build_unknown_placements, predict_placements
 from eip_agent.pacemaker.forecast.takeover import EventKind, Takeovers
@@ -45,7 +43,6 @@ from eip_agent.pacemaker.promotion_order import (
     find_missing_demotion_orders,
     find_missing_orders,
 )
-from eip_agent.pacemaker.service_graph import ServiceGraph
 from eip_agent.system import CommandError
 from eip_agent.tools.doctor.findings import (
     TEST_WITH_SWITCHOVER,
@@ -237,7 +234,6 @@ def check_resource(cib: Cib, resource: str, failed_resources: Collection[str]) -
     for member in sorted(ip_resources):
         yield from _check_ip_resource(cib, check, member)
         yield from _check_installed(cib, check, member)
-        yield from _check_start_order(cib, check, member)
     for member in members:
         # Check the services that run with the IP, unless they are in a clone or a bundle.
         if member not in ip_resources and top_level.tag in ("resource", "group"):
@@ -463,25 +459,6 @@ def _check_promotion_order(cib: Cib, check: str, ip: str) -> Iterator[Finding]:
         yield warning(check, message, "Run: eip-agent setup")
 
 
-def _check_start_order(cib: Cib, check: str, ip: str) -> Iterator[Finding]:
-    """Warn if the IP must start after a service, in a cluster with the quorum device.
-
-    Without fencing, a service keeps running on a node whose Corosync crashed. When that node
-    rejoins, Pacemaker restarts everything that is ordered after the service, even with
-    `stop_unexpected`. The stopped IP has no stickiness, so both can move back to that node.
-    """
-    has_fencing = get_cluster_options(cib.status).get(get_fencing_option_name(cib.status)) == "true"
-    if has_fencing or cib.root.find(f".//rsc_location[@id='{OUTVOTED_CONSTRAINT}']") is None:
-        return
-    # A clone is expected on both nodes, and setup itself can order IPaddr2 before the IP.
-    paths = ("clone//primitive", "master//primitive", "bundle", "*[@type='IPaddr2']")
-    exempt = {element.get("id") for path in paths for element in cib.root.iterfind(f".//{path}")}
-    causes = set(ServiceGraph(cib.root, cib.status).find_restart_causes(ip))
-    for name in sorted(causes.difference(exempt, cib.settings.resources, [ip])):
-        message = f"{ip} must start after {name}, so a Corosync crash can move {ip} twice"
-        yield warning(check, message, f"Use kind=Optional, or put {ip} first in its group.")
-
-
 def _check_ip_resource(cib: Cib, check: str, resource: str) -> Iterator[Finding]:
     """Check the options and operations of an `ocf:eip-arbiter:eip` primitive."""
     run_update = f"Run: pcs resource update {resource}"
@@ -580,9 +557,7 @@ def _check_constraints(cib: Cib, resources: set[str]) -> Iterator[Finding]:
     for ban in cib.status.iterfind("bans/ban"):
         resource = ban.get("resource", "?")
         constraint_id = _find_constraint_id(cib, ban.get("id", "?"))
-        # OUTVOTED_CONSTRAINT bans resources from a node that has lost the quorum device's vote.
-        # That ban is intentional, so never suggest deleting the constraint.
-        if resource not in resources or constraint_id == OUTVOTED_CONSTRAINT:
+        if resource not in resources:
             continue
         role = "the promoted role of " if ban.get("promoted-only") == "true" else ""
         message = f"{constraint_id} bans {role}{resource} from {ban.get('node', '?')}"

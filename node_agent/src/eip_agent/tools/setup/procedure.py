@@ -32,7 +32,6 @@ from eip_agent.aws.http import AwsError
 from eip_agent.aws.imds import ImdsClient, Interface
 from eip_agent.config import Settings
 from eip_agent.pacemaker.cib import Cib, parse_xml
-from eip_agent.pacemaker.corosync import QDEVICE_MODEL, read_qdevice_node_count
 from eip_agent.pacemaker.crm_mon import list_cluster_nodes, parse_crm_mon
 from eip_agent.pacemaker.forecast.takeover import (
     ImmediateDisruptionError,
@@ -63,7 +62,7 @@ EXIT_RUN_ON_OTHER_NODE = 75
 
 _LOCK_PATH = "/run/eip-agent-setup.lock"
 _OCF_ROOT = "/usr/lib/ocf"
-CHECK_TIMEOUT_SECONDS = 60.0
+_CHECK_TIMEOUT_SECONDS = 60.0
 _REPORT_TIMEOUT_SECONDS = 30.0
 _STEP_TIMEOUT_SECONDS = 180.0
 _WAIT_MESSAGE_DELAY_SECONDS = 3.0
@@ -76,7 +75,7 @@ class Setup:
     Args:
         settings: The agent's settings.
         arguments: The parsed command line; see `run_setup`.
-        temp_dir: A private directory for copies of the CIB and drafts of configuration files.
+        temp_dir: A private directory for copies of the CIB.
     """
 
     def __init__(self, settings: Settings, arguments: argparse.Namespace, temp_dir: str) -> None:
@@ -165,13 +164,6 @@ class Setup:
                 )
             check_associations(config, self._read_metadata_interfaces)
             return planner.plan_join()
-        # Look for the quorum device in corosync.conf (the count is 0 without the device) and in the
-        # running Corosync.
-        if read_qdevice_node_count() or is_qdevice_loaded():
-            raise SetupError(
-                "Cannot leave while the quorum device is enabled.\n"
-                "Run: eip-agent setup --quorum-device off"
-            )
         return planner.plan_leave(self._plan_node_cleanup(is_agent_running=bool(status)))
 
     def _read_metadata_interfaces(self) -> tuple[Interface, ...]:
@@ -187,7 +179,7 @@ class Setup:
         """Return a complete copy of the live CIB."""
         root = parse_xml(check_command("cibadmin", "--query").output, "cibadmin")
         cib = Cib(self._settings, self._temp_dir, "cib", root)
-        cib.timeout_seconds = CHECK_TIMEOUT_SECONDS
+        cib.timeout_seconds = _CHECK_TIMEOUT_SECONDS
         return cib
 
     def _query_agent_status(self) -> Mapping[str, Any]:
@@ -230,7 +222,7 @@ class Setup:
 
     def _wait_for_reports(self, plan: Plan) -> None:
         """Wait until the arbiter knows of a completed setup. A timeout does not fail the setup."""
-        if not (self._is_leaving or self._arguments.quorum_device or plan.remaining_nodes):
+        if not (self._is_leaving or plan.remaining_nodes):
             with contextlib.suppress(CommandError):
                 retry(
                     partial(self._check_setup_reported, time.monotonic() if plan.commands else 0),
@@ -363,16 +355,15 @@ class Setup:
                 print_message(f"{number}/{len(plan.commands)} {shlex.join(command)[:100]}")
                 # A command keeps running if setup is killed. The command inherits the lock so that
                 # a second setup cannot start in the meantime.
-                result = run_command(command, _STEP_TIMEOUT_SECONDS, pass_fds=[lock_fd])
-                self._handle_result(command, result)
+                _check_result(run_command(command, _STEP_TIMEOUT_SECONDS, pass_fds=[lock_fd]))
                 if number == len(plan.maintenance_commands):
                     # All resource changes are done, and the next command ends maintenance mode.
                     print_message("Waiting for Pacemaker to probe the resources")
                     running = plan.running_resources
                     retry(partial(self._check_no_disruption, running), _STEP_TIMEOUT_SECONDS)
         except (SetupError, CommandError, KeyboardInterrupt) as error:
-            # Warn if setup leaves maintenance mode on. `--quorum-device` never enables that mode.
-            if self._arguments.quorum_device or not is_in_maintenance_mode(self._read_cib().root):
+            # Warn if setup leaves maintenance mode on.
+            if not is_in_maintenance_mode(self._read_cib().root):
                 raise
             can_roll_back = not (self._is_leaving or plan.is_adjustment)
             rollback = "\nTo roll back, run: eip-agent setup --leave" if can_roll_back else ""
@@ -382,11 +373,6 @@ class Setup:
                 "The cluster is still in maintenance mode, so resources keep running but "
                 f"cannot fail over.\n{advice} run this command again.{rollback}"
             ) from error
-
-    def _handle_result(self, _command: Command, result: CommandResult) -> None:
-        """Raise `SetupError` if a planned command failed. Only the subclass uses `_command`."""
-        if result.status != 0:
-            raise SetupError(result.describe_error(result.combined_output))
 
     def _print_next_steps(self, plan: Plan) -> None:
         """Print the commands that the operator must still run on other machines."""
@@ -405,16 +391,13 @@ class Setup:
             )
 
 
-def is_qdevice_loaded(option: str = "model", value: str = QDEVICE_MODEL) -> bool:
-    """Return True if the running Corosync has this device option, regardless of corosync.conf."""
-    command = ["corosync-cmapctl", "-g", f"quorum.device.{option}"]
-    return value in run_command(command, CHECK_TIMEOUT_SECONDS).output.split()
+def _check_result(result: CommandResult) -> None:
+    """Raise `SetupError` if a planned command failed."""
+    if result.status != 0:
+        raise SetupError(result.describe_error(result.combined_output))
 
 
-# General helpers
-
-
-def retry(function: Callable[[], _T], timeout_seconds: float = CHECK_TIMEOUT_SECONDS) -> _T:
+def retry(function: Callable[[], _T], timeout_seconds: float = _CHECK_TIMEOUT_SECONDS) -> _T:
     """Call `function` until it succeeds, and return its result.
 
     A `CommandError` causes another attempt one second later. After a few seconds, the reason for
@@ -506,7 +489,7 @@ def _check_replacement_agent(primitive: ET.Element) -> None:
 
 def _is_agent_enabled() -> bool:
     """Return True if systemd starts the agent at boot."""
-    return run_command(["systemctl", "is-enabled", "eip-agent"], CHECK_TIMEOUT_SECONDS).status == 0
+    return run_command(["systemctl", "is-enabled", "eip-agent"], _CHECK_TIMEOUT_SECONDS).status == 0
 
 
 def _find_default_nic() -> str:

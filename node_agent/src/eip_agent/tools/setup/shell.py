@@ -32,7 +32,6 @@ _SHELL_TEMPLATES = {
         "symmetrical=false kind=Optional id={id}",
         "allow_on_cluster_nodes": "constraint location {resource} "
         "rule constraint-id={id} score=0 #kind eq cluster",
-        "sync_corosync_conf": "cluster sync corosync",
     },
     "crm": {
         "create_alert": "configure alert eip-agent {path}",
@@ -51,7 +50,6 @@ _SHELL_TEMPLATES = {
         "start_after_promotion": "configure order {id} Optional: {clone}:promote {resource}:start "
         "symmetrical=false",
         "allow_on_cluster_nodes": "configure location {id} {resource} rule 0: #kind eq cluster",
-        "sync_corosync_conf": "corosync push",
     },
 }
 

@@ -1,4 +1,4 @@
-"""Tests the node attribute that stops all resources when the quorum device refuses its vote."""
+"""Tests the node attribute that shows this node's instance ID and status to its peers."""
 
 from __future__ import annotations
 
@@ -11,11 +11,9 @@ from eip_agent.node_state import (
     ClusterView,
     Membership,
     NodeState,
-    QuorumVote,
     ResourceStatus,
 )
 from eip_agent.pacemaker.actions.node_attribute import NodeAttribute
-from eip_contract.vote import REFUSED
 
 from tests.support.agent.builders import FakePacemaker
 
@@ -47,48 +45,21 @@ def run_steps(*steps: Step) -> list[str]:
             now,
             view,
             arbiter=ArbiterView(report_seen_at=report_seen_at),
-            quorum_vote=QuorumVote(state=overrides.get("vote", "")),
             errors=CallErrors(cluster_poll=overrides.get("cluster_error", "")),
         )
         if "poll_fails_at" in overrides:
             attribute.record_poll_error(overrides["poll_fails_at"])
         pacemaker.snapshot, pacemaker.calls = snapshot, []
-        pacemaker.error = overrides.get("error", "")
         pacemaker.dc_state = overrides.get("dc_state", "S_IDLE")
         attribute.step(snapshot)
-        for call in () if pacemaker.error else pacemaker.calls:
+        for call in pacemaker.calls:
             value = call.removeprefix("--name eip-arbiter-instance --update ")
             values.append("repair" if call.endswith("//transient_attributes[not(@id)]") else value)
     return values[1:]
 
 
-def test_attribute_is_not_rewritten_without_a_quorum_device() -> None:
+def test_correct_attribute_is_not_rewritten() -> None:
     assert run_steps((0, {}), (100, {})) == []
-
-
-def test_instance_id_is_restored_when_partition_ends_and_again_after_the_join() -> None:
-    partition: list[Step] = [
-        (0, {"vote": REFUSED}),
-        (40, {"vote": REFUSED}),
-        (41, {"state": "pending"}),
-    ]
-    recovery: list[Step] = [(55, {}), (56, {}), (66, {"state": "pending"}), (68, {}), (199, {})]
-    assert run_steps(*partition, *recovery) == ["outvoted", "i-1@55", "i-1@68"]
-
-
-def test_failed_write_of_outvoted_is_retried_in_the_next_step() -> None:
-    assert run_steps((0, {"vote": REFUSED, "error": "busy"}), (1, {"vote": REFUSED})) == [
-        "outvoted"
-    ]
-
-
-def test_outvoted_is_cleared_when_reports_stop_reaching_the_arbiter() -> None:
-    disconnected = {"vote": REFUSED, "report_seen_at": 0}
-    assert run_steps((0, {"vote": REFUSED}), (20, disconnected)) == ["outvoted", "i-1@20-unheard"]
-
-
-def test_outvoted_value_from_previous_agent_run_is_cleared() -> None:
-    assert run_steps((0, {"shows": "outvoted"}), (1, {})) == ["i-1@0"]
 
 
 def test_cib_is_repaired_only_if_attribute_is_missing_after_a_failed_poll() -> None:
@@ -112,7 +83,7 @@ def test_attribute_is_written_again_immediately_after_a_postponed_repair() -> No
 
 
 def test_attribute_is_not_written_while_pacemaker_is_unreadable() -> None:
-    assert run_steps((0, {"vote": REFUSED}), (5, {"state": "unknown"})) == ["outvoted"]
+    assert run_steps((0, {"shows": ""}), (35, {"shows": "", "state": "unknown"})) == ["i-1@0"]
 
 
 BUSY = {"dc_state": "S_TRANSITION_ENGINE"}
@@ -121,11 +92,6 @@ BUSY = {"dc_state": "S_TRANSITION_ENGINE"}
 def test_loss_of_aws_is_written_only_after_the_transition() -> None:
     lost = {"report_seen_at": 0}
     assert run_steps((20, lost | BUSY), (21, lost | BUSY), (22, lost)) == ["i-1@22-unheard"]
-
-
-def test_quorum_vote_is_written_during_a_transition_but_its_repetition_waits() -> None:
-    values = run_steps((0, {"vote": REFUSED} | BUSY), (5, BUSY), (16, BUSY), (20, {}))
-    assert values == ["outvoted", "i-1@5", "i-1@20"]
 
 
 def test_cib_repair_waits_for_the_end_of_the_transition() -> None:
