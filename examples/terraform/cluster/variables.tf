@@ -20,8 +20,8 @@ variable "cluster_id" {
 
 variable "nodes" {
   description = <<-TEXT
-    The nodes, keyed by name. `options` sets optional instance tags, without the eip-arbiter: prefix, such as
-    { priority = "1" }. A node with several network interfaces needs { interface = "eni-..." }.
+    The nodes, keyed by name. `options` sets optional instance tags, without the eip-arbiter: prefix.
+    A node with several network interfaces needs { interface = "eni-..." }.
     `private_ips` names the secondary private IP for each Elastic IP that uses one, such as { eip = "10.0.0.50" }.
   TEXT
   type = map(object({
@@ -36,8 +36,8 @@ variable "nodes" {
   }
   validation {
     condition = alltrue([for node in values(var.nodes) : length(setsubtract(keys(node.options),
-    ["interface", "nofailover", "priority"])) == 0])
-    error_message = "The options of a node are interface, nofailover and priority."
+    ["interface"])) == 0])
+    error_message = "The only option of a node is interface."
   }
 }
 

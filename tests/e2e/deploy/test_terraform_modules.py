@@ -66,7 +66,7 @@ module "web" {
 }
 """
 """A fake stack whose outputs are unknown during an update, as with AWS provider 5.13 and later."""
-INSTANCE_TAGS = {tags.TAG_INTERFACE, tags.TAG_NOFAILOVER, tags.TAG_PRIORITY}
+INSTANCE_TAGS = {tags.TAG_INTERFACE}
 ROUTE_TAGS = {tags.TAG_REQUIRE_ADDRESS}
 ADDRESS_TAGS = {tags.TAG_PRIVATE_IP_INDEX, tags.TAG_REQUIRE_ADDRESS}
 

@@ -126,8 +126,8 @@ class StorePair:
         node = replace(
             builders.node(number, None),
             instance_id=self._instance(number),
-            priority=rng.randint(0, 1),
-            nofailover=rng.random() < 0.2,
+            zone=rng.choice(("eu-central-1a", "eu-central-1b")),
+            has_multiple_interfaces=rng.random() < 0.2,
         )
         addresses = rng.choice(
             ((build_unheld_address(),), (build_unheld_address(), build_unheld_address("vip", 1)))

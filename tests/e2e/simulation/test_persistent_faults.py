@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import replace
 
 import pytest
 
@@ -206,17 +205,6 @@ def test_aws_outage_in_a_split_brain_causes_no_move(seed: int, seconds: int) -> 
     sim.advance(seconds)
     sim.active.aws_disconnections = other.aws_disconnections = 0
     assert (sim.advance(20), sim.term) == (0, term)
-
-
-def test_node_takes_over_just_after_its_nofailover_tag_was_removed(seed: int) -> None:
-    sim = ScriptedRun(seed)
-    (other,), instances = sim.others, sim.ec2.instances
-    original = instances[other.instance_id]
-    instances[other.instance_id] = replace(original, node=replace(original.node, nofailover=True))
-    sim.advance(65)
-    instances[other.instance_id] = original
-    sim.set_standby_mode()
-    assert sim.advance(30) <= 10
 
 
 def test_forced_failover_during_a_pause_moves_a_group_from_a_holder_without_pacemaker(

@@ -12,7 +12,7 @@ from eip_arbiter.api.queries import DRY_RUN_CUTOFF_MS
 from eip_arbiter.aws.clients import EC2_CONFIG
 from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.config import EC2_CONNECT_SECONDS, EC2_READ_SECONDS
-from eip_contract.report import Duplicate, ResourceState
+from eip_contract.report import Duplicate, ReasonCode, ResourceState
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
@@ -102,14 +102,16 @@ class TestDoctor:
         expected = f"EC2 refused to move {cluster.public_ip} to n2: UnauthorizedOperation."
         assert expected in self.find_failed_checks(local, cluster)["down"]
 
-    def test_nofailover_node_is_listed_but_is_not_a_problem(
+    def test_banned_third_node_is_listed_but_is_not_a_problem(
         self, new_cluster: Callable[..., Cluster], local: LocalArbiter
     ) -> None:
-        cluster = new_cluster(3, instance_tags={"n3": {"eip-arbiter:nofailover": "true"}})
+        cluster = new_cluster(3)
         local.settle_on_n1(cluster)
+        ban = {"could_run": False, "reason_code": ReasonCode.BANNED_BY_CONSTRAINT}
+        local.deliver(cluster.stands_by("n3", next_node="n2", **ban))
         response = local.query("doctor", cluster)
         assert response["outcome"] == "ok"
-        assert "n3 is tagged nofailover." in [check["message"] for check in response["checks"]]
+        assert "n3 cannot run eip." in [check["message"] for check in response["checks"]]
 
 
 class TestWithoutEc2:

@@ -143,10 +143,9 @@ class TestPlan:
         assert (address["to"], address["reasons"]) == ("n2", [reason])
         assert f"moves to n2, but {reason}; " in address["message"]
 
-    def test_plan_chooses_the_standby_node_with_the_higher_priority(
+    def test_plan_chooses_the_standby_node_with_the_lower_instance_id(
         self, new_cluster: Callable[..., Cluster], local: LocalArbiter
     ) -> None:
-        tags = {"n3": {"eip-arbiter:priority": "5"}}
-        cluster = new_cluster(3, instance_tags=tags)
+        cluster = new_cluster(3)
         local.settle_on_n1(cluster)
-        assert self.plan(local, cluster)["to"] == "n3"
+        assert self.plan(local, cluster)["to"] == min("n2", "n3", key=cluster.instance)

@@ -70,26 +70,29 @@ def test_plan_notes_when_no_node_has_reported_a_prediction(
 def test_plan_follows_pacemaker_when_the_rules_prefer_another_node(
     new_cluster: Callable[..., Cluster], local: LocalArbiter
 ) -> None:
-    cluster = new_cluster(3, instance_tags={"n3": {"eip-arbiter:priority": "5"}})
-    report_prediction(cluster, local)
-    local.deliver(cluster.stands_by("n3", next_node="n2"))
+    cluster = new_cluster(3)
+    chosen = max("n2", "n3", key=cluster.instance)  # The rules prefer the lower instance ID.
+    report_prediction(cluster, local, next_node=chosen)
+    local.deliver(cluster.stands_by("n3", next_node=chosen))
     address = plan(local, cluster)
-    assert (address["to"], address["pacemaker"]) == ("n2", {"n2": "n2", "n3": "n2"})
+    assert (address["to"], address["pacemaker"]) == (chosen, {"n2": chosen, "n3": chosen})
 
 
-def test_plan_does_not_follow_pacemaker_to_a_nofailover_node(
+def test_plan_does_not_follow_pacemaker_to_a_node_that_cannot_get_the_ip(
     new_cluster: Callable[..., Cluster], local: LocalArbiter
 ) -> None:
-    cluster = new_cluster(3, instance_tags={"n3": {"eip-arbiter:nofailover": "true"}})
+    cluster = new_cluster(3)
     report_prediction(cluster, local, next_node="n3")
     local.deliver(cluster.stands_by("n3"))
+    n3 = cluster.snapshot.nodes[cluster.instance("n3")]
+    local.arbiter.store.register(cluster.id, replace(n3, missing_private_ips=n3.private_ips), ())
     assert plan(local, cluster)["to"] == "n2", "Pacemaker tries n2 after n3"
     report_prediction(cluster, local, next_node="n3", could_run=False)
     address = plan(local, cluster)
     assert address["to"] is None
     assert address["message"].startswith("If n1 fails now, no node would serve ")
     assert address["message"].endswith("; Pacemaker starts eip on n3.")
-    assert "n3 is tagged nofailover" in address["reasons"]
+    assert f"n3 does not have the private IP {n3.private_ips[0]}" in address["reasons"]
 
 
 def test_plan_notes_when_the_predictions_of_the_nodes_differ(

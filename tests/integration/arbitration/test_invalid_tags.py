@@ -23,9 +23,6 @@ def test_non_integer_tag_is_reported_with_its_value(value: str) -> None:
     error = validate_address_tags({"eip-arbiter:private-ip-index": value})
     assert error.endswith("not an integer from 0 to 999999")
     assert ascii(value) in error
-    assert "(using 0)" in validate_instance_tags(
-        {"eip-arbiter:priority": value}, ("eni-a",), "eni-a"
-    )
 
 
 def test_carrier_ip_does_not_break_the_discovery_of_all_clusters() -> None:
@@ -39,10 +36,9 @@ def test_carrier_ip_does_not_break_the_discovery_of_all_clusters() -> None:
 @pytest.mark.parametrize("value", ["", "0", "1", "014"])
 def test_integer_and_empty_tag_values_are_valid(value: str) -> None:
     assert validate_address_tags({"eip-arbiter:private-ip-index": value}) == ""
-    assert validate_instance_tags({"eip-arbiter:priority": value}, ("eni-a",), "eni-a") == ""
 
 
-def test_invalid_interface_nofailover_and_resource_tags_are_reported() -> None:
+def test_invalid_interface_boolean_and_resource_tags_are_reported() -> None:
     interfaces = ("eni-a", "eni-b")
     assert validate_instance_tags({"eip-arbiter:interface": "eni-b"}, interfaces, "eni-b") == ""
     interface_error = validate_instance_tags(
@@ -53,11 +49,10 @@ def test_invalid_interface_nofailover_and_resource_tags_are_reported() -> None:
         " (using eni-a)"
     )
     for value in ("true", "Yes", "1", "no", "FALSE", "0", ""):
-        assert validate_instance_tags({"eip-arbiter:nofailover": value}, interfaces, "eni-a") == ""
-    typo_error = validate_instance_tags({"eip-arbiter:nofailover": "ture"}, interfaces, "eni-a")
+        assert validate_address_tags({"eip-arbiter:require-address": value}) == ""
+    typo_error = validate_address_tags({"eip-arbiter:require-address": "ture"})
     assert (
-        typo_error
-        == "tag eip-arbiter:nofailover is 'ture', which is neither true nor false (using false)"
+        typo_error == "tag eip-arbiter:require-address is 'ture', which is neither true nor false"
     )
     assert "not a valid resource name" in validate_address_tags({"eip-arbiter:resource": "a b"})
 

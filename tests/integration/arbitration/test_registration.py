@@ -38,13 +38,13 @@ def test_agent_restart_refreshes_the_node_from_ec2(
 ) -> None:
     local.settle_on_n1(cluster)
     instance = cluster.instance("n2")
-    tag(aws, instance, "eip-arbiter:nofailover", "true")
-    tag(aws, instance, "eip-arbiter:priority", "7")
+    tag(aws, instance, "eip-arbiter:interface", "eni-gone")
     local.deliver(cluster.stands_by("n2"))
-    assert not cluster.snapshot.nodes[instance].nofailover
+    assert not cluster.snapshot.nodes[instance].tag_errors
     local.deliver(cluster.stands_by("n2", incarnation=2))
     node = cluster.snapshot.nodes[instance]
-    assert (node.nofailover, node.priority, node.registered_incarnation) == (True, 7, 2)
+    assert "eni-gone" in node.tag_errors
+    assert node.registered_incarnation == 2
     assert node.report is not None
     local.clear_records()
     local.deliver(cluster.stands_by("n2", incarnation=2), after_seconds=600)

@@ -108,15 +108,14 @@ class TestNodeSync:
         self, ec2: Any, local_reconciler: LocalReconciler
     ) -> None:
         instance, before = local_reconciler.cluster.instance("n2"), node(local_reconciler, "n2")
-        tag(ec2, instance, "eip-arbiter:nofailover", "true")
-        tag(ec2, instance, "eip-arbiter:priority", "7")
+        tag(ec2, instance, "eip-arbiter:interface", "eni-gone")
         secondary_ip = before.private_ips[0].rpartition(".")[0] + ".77"
         ec2.assign_private_ip_addresses(
             NetworkInterfaceId=before.interface_id, PrivateIpAddresses=[secondary_ip]
         )
         local_reconciler.run_once(1)
         after = node(local_reconciler, "n2")
-        assert (after.nofailover, after.priority) == (True, 7)
+        assert "eni-gone" in after.tag_errors
         assert after.private_ips == (*before.private_ips, secondary_ip)
         assert (after.registered_incarnation, after.report) == (
             before.registered_incarnation,

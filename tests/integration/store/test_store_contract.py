@@ -217,7 +217,7 @@ def test_repeated_registration_keeps_the_report_and_the_grant(
 ) -> None:
     write_address(subject.store, stored_state, build_grant(stored_state))
     before = read(subject, cluster_id)
-    node = replace(builders.node(1, None), interface_id="eni-new", priority=5, nofailover=True)
+    node = replace(builders.node(1, None), interface_id="eni-new", zone="eu-central-1c")
     subject.store.register(
         cluster_id, node, (build_unheld_address(), build_unheld_address("third", 2))
     )

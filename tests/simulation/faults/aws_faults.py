@@ -147,21 +147,6 @@ def inject_flood(context: FaultContext) -> Undo | None:
     return lambda: ended.append(True)
 
 
-def inject_nofailover(context: FaultContext) -> Undo | None:
-    """Tag a node as `nofailover`, and restart its agent so that the arbiter reads the tag."""
-    node, instances = context.node, context.world.region.ec2.instances
-
-    def set_tag(value: bool) -> None:
-        instance = instances[node.instance_id]
-        tagged_node = dataclasses.replace(instance.node, nofailover=value)
-        instances[node.instance_id] = dataclasses.replace(instance, node=tagged_node)
-        if node.powered and not node.is_frozen:
-            node.restart_agent(cleanly=True)
-
-    set_tag(True)
-    return lambda: set_tag(False)
-
-
 def inject_unverified_instance(context: FaultContext) -> None:
     """Launch an unverified instance, which keeps running until the end of the run."""
     (unverified,) = context.world.unverified

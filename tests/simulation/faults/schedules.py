@@ -251,7 +251,7 @@ PERSISTENT = (
     *["partition"] * 5, *["interface_refused", "failover_request", "holder_dies", "standby"] * 2,
     "crash", "stop_stack", "kill_corosync", "kill_pacemaker", "freeze", "restart_agent",
     "partition_one_way", "aws_unreachable", "aws_unreachable_for_all", "switchover",
-    "crm_mon", "crm_resource", "corosync_tools", "red", "reboot", "pause", "nofailover",
+    "crm_mon", "crm_resource", "corosync_tools", "red", "reboot", "pause",
 )  # fmt: skip
 """The choices for runs with persistent faults. Repeated entries are more likely."""
 
@@ -271,7 +271,6 @@ INJECTORS: dict[str, basic_faults.Injector] = {
     **{kind: injector for kind, (_, injector) in TARGETED.items()},
     **TRANSPORTS,
     **{kind: injector for kind, (_, injector) in {**ROUTES, **PACEMAKER}.items()},
-    "nofailover": aws_faults.inject_nofailover,
     "unverified_instance": aws_faults.inject_unverified_instance,
 }
 

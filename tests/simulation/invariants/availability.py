@@ -46,7 +46,6 @@ def is_eligible(observer: Observer, node: Node, resource: str) -> bool:
         and not configuration.forbids(resource, node.name)
         and (not configuration.requires_quorum or pacemaker.quorate(partition))
         and not ec2.refused[node.interface_id]
-        and not ec2.instances[node.instance_id].node.nofailover
         and not observer.is_paused(observer.get_cluster(node))
     )
 

@@ -140,7 +140,7 @@ def test_start_is_refused_if_a_reachable_holder_runs_the_resource() -> None:
     ("reply", "outcome", "message"),
     [
         (Reply("split", 1, 9), "refused", "split-brain"),
-        (Reply("tag", 1, 9), "refused", "nofailover"),
+        (Reply("place", 1, 9), "refused", "network interface"),
         (Reply("paused", 2, 0), "refused", "paused"),
         (Reply("asked", 1, 9), "waiting", "a few more seconds to report"),
         pytest.param(Reply("split", 1, 8), "waiting", "is on n2", id="to an earlier start"),

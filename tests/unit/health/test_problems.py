@@ -150,8 +150,8 @@ DOWN = {
         ),
         "failover web --to n3 --force", "n2 is in standby mode.",
     ),
-    "only standby node tagged nofailover": (
-        assess(n1(ago_ms=35_000), replace(n2(**LOST_N1), nofailover=True)), DOCTOR, "nofailover",
+    "only standby node without a private IP": (
+        assess(n1(ago_ms=35_000), replace(n2(**LOST_N1), private_ips=())), DOCTOR, "no private",
     ),
     "resource starting": (assess(n1(state="starting"), n2()), "status web", "n1 is starting eip."),
     "resource runs only on the node without the IP": (
@@ -323,7 +323,7 @@ def test_single_fault_is_one_problem_and_not_an_outage_while_a_node_may_be_servi
         assess(n1(), n2(ago_ms=22_000)),
         assess(paused_until_ms=NOW),
         assess(n1(), n2(), n2(3, **{**BANNED, "next_node": "n2"})),
-        assess(n1(), n2(next_node="n3"), replace(n2(3, next_node="n3"), nofailover=True)),
+        assess(n1(), n2(next_node="n3"), replace(n2(3, next_node="n3"), private_ips=())),
         assess(n1(public_ips=()), n2(), at={"changed_at_ms": NOW - 50_000}),
         assess(n1(public_ips=()), n2(), at={"false_drift_count": 1}),
     ],
@@ -332,7 +332,7 @@ def test_single_fault_is_one_problem_and_not_an_outage_while_a_node_may_be_servi
         "report barely fresh",
         "pause expired",
         "third node banned",
-        "third node tagged nofailover",
+        "third node without a private IP",
         "recent move",
         "false drift report",
     ],

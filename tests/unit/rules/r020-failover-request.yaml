@@ -71,12 +71,12 @@
   expect: {rule: R999, kind: keep, routine: true}
   message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
 
-- name: request-target-is-nofailover
-  description: A request for a node that is tagged nofailover requires force.
+- name: request-target-is-ineligible
+  description: A request for a node that lacks the private IP requires force.
   extends: request-waits-for-pacemaker
-  changes: {nodes.n2.nofailover: true}
+  changes: {nodes.n2.lacks_private_ip: true}
   expect: {rule: R020, kind: update}
-  message: "failover request ops-1 ended: n2 is tagged nofailover"
+  message: "failover request ops-1 ended: n2 does not have the private IP 10.0.1.10"
 
 - name: request-target-is-silent
   description: The target has stopped reporting. Force does not help.

@@ -45,14 +45,6 @@
   expect: {rule: R999, kind: keep, routine: true}
   message: "no node keeps 203.0.113.10 (eip): no other node claims it"
 
-- name: only-a-nofailover-node-claims
-  description: The only claimant is tagged nofailover.
-  extends: first-start-of-the-cluster
-  changes: {nodes.n1.nofailover: true}
-  near_miss_of: R050
-  expect: {rule: R999, kind: keep}
-  message: "no node keeps 203.0.113.10 (eip): the node that claims it is tagged nofailover"
-
 - name: an-unhealthy-claimant
   description: Pacemaker starts the service on a node whose red health it tolerates.
   extends: first-start-of-the-cluster
@@ -72,21 +64,21 @@
   expect: {rule: R050, kind: grant, to: n1}
   message: "n1 gets 203.0.113.10 (eip): it had no active node"
 
-- name: priority-among-equal-claimants
-  description: Two nodes claim, and one has a higher priority by its tag.
-  nodes:
-    n1: {next_within: 500 ms, resources: {eip: starting for 900 ms}, awaiting: [eip]}
-    n2: {next_within: 500 ms, resources: {eip: starting for 100 ms}, awaiting: [eip], priority: 5}
-  addresses: {eip: {holder: none, term: 0}}
-  expect: {rule: R050, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip): it had no active node"
-
 - name: earliest-of-equal-claimants
   description: Two nodes claim. The one that began first gets the address.
-  extends: priority-among-equal-claimants
-  changes: {nodes.n2.priority: 0}
+  nodes:
+    n1: {next_within: 500 ms, resources: {eip: starting for 900 ms}, awaiting: [eip]}
+    n2: {next_within: 500 ms, resources: {eip: starting for 100 ms}, awaiting: [eip]}
+  addresses: {eip: {holder: none, term: 0}}
   expect: {rule: R050, kind: grant, to: n1}
   message: "n1 gets 203.0.113.10 (eip): it had no active node"
+
+- name: simultaneous-claims
+  description: Two nodes began to claim at the same time. The lower instance ID breaks the tie.
+  extends: earliest-of-equal-claimants
+  changes: {nodes.n1.instance: 9, nodes.n2.resources.eip: starting for 900 ms}
+  expect: {rule: R050, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip): it had no active node"
 
 - name: promotable-clone-is-promoted
   description: >-
@@ -144,12 +136,12 @@
   expect: {rule: R050, kind: grant, to: n1}
   message: "n1 gets 203.0.113.10 (eip): it had no active node"
 
-- name: preferred-claimant-has-its-own-elastic-ip
-  description: n2 would lose its own Elastic IP, which outweighs its higher priority.
-  extends: priority-among-equal-claimants
-  changes: {nodes.n2.own_elastic_ip: 198.51.100.7}
-  expect: {rule: R050, kind: grant, to: n1}
-  message: "n1 gets 203.0.113.10 (eip): it had no active node"
+- name: earlier-claimant-has-its-own-elastic-ip
+  description: n1 would lose its own Elastic IP, which outweighs its earlier claim.
+  extends: earliest-of-equal-claimants
+  changes: {nodes.n1.own_elastic_ip: 198.51.100.7}
+  expect: {rule: R050, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip): it had no active node"
 
 - name: second-node-claimed-first
   description: The earlier claim wins regardless of the order of the nodes.

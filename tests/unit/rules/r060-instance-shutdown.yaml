@@ -51,7 +51,7 @@
   nodes:
     old: {name: n1, instance: 1, received: 200 s ago, resources: {eip: started for 9 h},
           ec2: {state: terminated, received: 190 s ago}}
-    n2: {nofailover: true}
+    n2: {}
     new: {name: n1, instance: 9, next_within: 500 ms, resources: {eip: starting for 400 ms},
           awaiting: [eip]}
   addresses: {eip: {holder: old}}

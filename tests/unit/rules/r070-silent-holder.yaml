@@ -89,13 +89,13 @@
   expect: {rule: R999, kind: keep, routine: true}
   message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
 
-- name: survivor-is-nofailover
-  description: The only survivor is tagged nofailover.
+- name: survivor-lacks-the-private-ip
+  description: The only survivor lacks the private IP that the address maps to.
   extends: power-loss-of-the-holder
-  changes: {nodes.n2.nofailover: true}
+  changes: {nodes.n2.lacks_private_ip: true}
   near_miss_of: R070
   expect: {rule: R999, kind: keep}
-  message: "n1 keeps 203.0.113.10 (eip): the node that claims it is tagged nofailover"
+  message: "n1 keeps 203.0.113.10 (eip): the node that claims it does not have the private IP 10.0.1.10"
 
 - name: grant-is-newer-than-the-challenge
   description: >-

@@ -79,10 +79,10 @@
   expect: {rule: R080, kind: grant, to: n1}
   message: "n1 gets 203.0.113.10 (eip): it had been moved away from n1"
 
-- name: drift-while-a-nofailover-node-claims
+- name: drift-while-an-ineligible-node-claims
   description: The claim of an ineligible node does not delay the repair.
   extends: drift-during-a-challenge
-  changes: {nodes.n2.nofailover: true}
+  changes: {nodes.n2.lacks_private_ip: true}
   expect: {rule: R080, kind: grant, to: n1}
   message: "n1 gets 203.0.113.10 (eip): it had been moved away from n1"
 

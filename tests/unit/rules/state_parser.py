@@ -38,14 +38,14 @@ def parse_node(section: Section, number: int, name: str, names: tuple[str, ...])
         instance_id=instance,
         interface_id=instance.replace("i-", "eni-"),
         private_ips=(f"10.0.{number - 1}.10", f"10.0.{number - 1}.11"),
-        priority=section.take_int("priority", 0),
-        nofailover=section.take_bool("nofailover", default=False),
     )
     challenge_duration = section.take("challenging_for")
     incarnation = section.take_int("incarnation", 1)
     if section.has("agent_started"):
         # An agent's incarnation is its start time in seconds.
         incarnation = (NOW - section.take_age_ms("agent_started")) // 1_000
+    if section.take_bool("lacks_private_ip", default=False):
+        node = replace(node, missing_private_ips=node.private_ips[:1])
     if section.has("own_elastic_ip"):
         node = replace(
             node, own_elastic_ips={node.private_ips[0]: section.take_str("own_elastic_ip")}

@@ -73,7 +73,6 @@ class World:
             primary private IP, and each of the others uses a secondary private IP.
         overlays: Maps Pacemaker resources to overlay IPs, which initially route to the first node.
         tables: The number of route tables for the overlay IPs. Each has its own subnet.
-        instance_tags: Additional tags by node name, for example `eip-arbiter:priority`.
         macs: MAC addresses by node name. The default is the address that EC2 assigns.
         layout: How the nodes reach AWS, and how far EC2 and instance metadata lag behind a move.
     """
@@ -94,7 +93,6 @@ class World:
         resources: Sequence[str] = ("eip",),
         overlays: Mapping[str, str] | None = None,
         tables: int = 3,
-        instance_tags: Mapping[str, Mapping[str, str]] | None = None,
         macs: Mapping[str, str] | None = None,
         layout: Layout = NO_LAG,
     ) -> None:
@@ -110,7 +108,7 @@ class World:
             )["Subnet"]["SubnetId"]
             for index, zone in enumerate(zones)
         ]
-        self._subnets, self._instance_tags = subnets, instance_tags or {}
+        self._subnets = subnets
         self._private_ip_count = max(len(resources), 1)
         self.nodes = {name: self._launch_node(name, index) for index, name in enumerate(node_names)}
         self.addresses = {
@@ -198,7 +196,7 @@ class World:
         zone = index % len(self._subnets)
         subnet_id, first = self._subnets[zone], 10 + ip_offset + index
         private_ips = [f"10.0.{zone}.{first + 20 * n}" for n in range(self._private_ip_count)]
-        tags = {"Name": name, CLUSTER_TAG: self.cluster_id, **self._instance_tags.get(name, {})}
+        tags = {"Name": name, CLUSTER_TAG: self.cluster_id}
         instance = self._ec2.run_instances(
             ImageId=_IMAGE_ID,
             MinCount=1,

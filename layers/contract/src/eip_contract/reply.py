@@ -29,7 +29,6 @@ SPLIT_BRAIN = "split"
 PARTITIONED = "partition"
 PAUSED = "paused"
 UNVERIFIED = "unverified"
-NOFAILOVER = "tag"
 UNUSABLE_INTERFACE = "place"
 EC2_DENIED = "ec2"
 IN_USE_ELSEWHERE = "foreign"
@@ -48,7 +47,6 @@ REASONS = {
         REFUSE,
         "this instance never joined the cluster in Corosync; see eip-arbiter doctor",
     ),
-    NOFAILOVER: (REFUSE, "this instance is tagged eip-arbiter:nofailover"),
     UNUSABLE_INTERFACE: (REFUSE, "the network interface cannot accept {ip}; see eip-agent doctor"),
     EC2_DENIED: (REFUSE, "EC2 refuses to move {ip} to this instance; see eip-arbiter doctor"),
     IN_USE_ELSEWHERE: (

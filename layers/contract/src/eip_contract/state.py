@@ -56,8 +56,6 @@ TAG_ERRORS = "wt"
 """Absent if all of the instance's tags are valid."""
 SOURCE_DEST_CHECK_OFF = "ta"
 """Stored only if the cluster has an overlay IP."""
-NOFAILOVER = "x"
-"""Absent unless the instance has the `eip-arbiter:nofailover` tag."""
 
 # Keys of an entry in `REPORTS`, which has the newest report of each instance.
 INCARNATION = "i"
@@ -175,7 +173,6 @@ class NodeStatus(NamedTuple):
             moved to this node, because EC2 allows only one Elastic IP per private IP. The value is
             "" if no entry is at risk.
         tag_errors: A message that lists the instance's invalid tags, if any.
-        nofailover: The instance is tagged so that automatic failover skips it.
         source_dest_check_off: EC2's source/destination check is off, as an overlay IP requires.
         predates_setup: The report shows another resource agent, no resource or maintenance mode,
             or it has no failover prediction yet.
@@ -192,7 +189,6 @@ class NodeStatus(NamedTuple):
     own_elastic_ips: Mapping[str, str] = {}
     endangered_ip: str = ""
     tag_errors: str = ""
-    nofailover: bool = False
     source_dest_check_off: bool = False
     predates_setup: bool = False
     primary_private_ip: str = ""
@@ -445,7 +441,6 @@ def _read_node(record: Mapping[str, Any], used_indexes: set[int]) -> NodeStatus:
         own_elastic_ips=dict(elastic_ips),
         endangered_ip=endangered_ips[-1] if endangered_ips else "",
         tag_errors=_require_str(record.get(TAG_ERRORS, "")),
-        nofailover=bool(record.get(NOFAILOVER)),
         source_dest_check_off=bool(record.get(SOURCE_DEST_CHECK_OFF)),
     )
 

@@ -146,7 +146,6 @@ def change_n1(**fields: Any) -> dict[str, Any]:
             "failure",
             "disassociate its own Elastic IP 198.51.100.4",
         ),
-        (change_n1(nofailover=True), build_agent_status(), "warning", "eip-arbiter:nofailover"),
         (
             change_n1(private_ips=()),
             build_agent_status(),

@@ -244,8 +244,7 @@ class Arbiter:
             address for name in report.pending_claims if (address := state.addresses.get(name))
         ]
         return node is not None and any(
-            node.nofailover  # The node is excluded from automatic failover.
-            or address.is_foreign  # The address was last seen outside of the cluster.
+            address.is_foreign  # The address was last seen outside of the cluster.
             or node.interface_problem(address.private_ip_index)
             # The move to this node is overdue, and EC2 throttling does not explain the delay.
             or (

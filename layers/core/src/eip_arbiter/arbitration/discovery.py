@@ -461,11 +461,10 @@ def _describe_tag_errors(node: Node, *addresses: Address) -> str:
 
 
 def _summarize_node(node: Node) -> str:
-    """Return the node's network interface, private IPs and failover settings for the log."""
-    nofailover = ", nofailover" if node.nofailover else ""
+    """Return the node's network interface and private IPs for the log."""
     assigned = map(node.private_ip, range(len(node.private_ips)))
     private_ips = ", ".join(filter(None, assigned)) or "no private address"
-    return f"{node.interface_id} with {private_ips}, priority {node.priority}{nofailover}"
+    return f"{node.interface_id} with {private_ips}"
 
 
 def list_removable_nodes(state: ClusterState) -> tuple[str, ...]:

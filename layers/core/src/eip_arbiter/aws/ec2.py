@@ -31,8 +31,6 @@ from eip_arbiter.aws.tags import (
     DEFAULT_RESOURCE,
     TAG_CLUSTER,
     TAG_INTERFACE,
-    TAG_NOFAILOVER,
-    TAG_PRIORITY,
     TAG_PRIVATE_IP_INDEX,
     TAG_REQUIRE_ADDRESS,
     TAG_RESOURCE,
@@ -459,8 +457,6 @@ def _parse_node(instance: InstanceTypeDef) -> tuple[str, Node] | None:
         interface_id=selected["NetworkInterfaceId"],
         private_ips=_list_private_ips(selected),
         tagged_private_ips=read_private_ips(tags),
-        priority=read_integer(tags, TAG_PRIORITY),
-        nofailover=read_boolean(tags, TAG_NOFAILOVER),
         # If EC2 omits the field, the source/destination check counts as on.
         source_dest_check_off=selected.get("SourceDestCheck") is False,
         has_multiple_interfaces=len(interfaces) > 1,

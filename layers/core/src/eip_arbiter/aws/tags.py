@@ -24,10 +24,6 @@ TAG_STACK = "eip-arbiter:stack"
 """The name of the only CloudFormation stack that may move a floating IP."""
 TAG_RESOURCE = "eip-arbiter:resource"
 """The name of a floating IP's Pacemaker resource."""
-TAG_PRIORITY = "eip-arbiter:priority"
-"""An instance's priority. If several instances could take over, the highest number wins."""
-TAG_NOFAILOVER = "eip-arbiter:nofailover"
-"""Whether automatic failover skips an instance."""
 TAG_INTERFACE = "eip-arbiter:interface"
 """The ID of the instance's network interface that receives floating IPs."""
 TAG_PRIVATE_IP_INDEX = "eip-arbiter:private-ip-index"
@@ -46,7 +42,7 @@ _TRUE_VALUES = ("true", "yes", "1")
 _FALSE_VALUES = ("false", "no", "0", "")
 """The lowercase tag values that mean false."""
 _MAX_INTEGER_DIGITS = 6
-"""The most digits in a numeric tag, which is more than any priority or index needs."""
+"""The most digits in a numeric tag, which is more than any index needs."""
 
 
 def tags_to_dict(tags: Sequence[TagTypeDef]) -> dict[str, str]:
@@ -99,13 +95,9 @@ def validate_instance_tags(
         One message that covers all invalid tags, or "" if all tags are valid.
     """
     errors = {}
-    # A missing or empty tag is valid, so each check substitutes a valid value for it.
+    # A missing or empty tag is valid, so the check substitutes a valid value for it.
     if (tags.get(TAG_INTERFACE) or selected_id) not in interface_ids:
         errors[TAG_INTERFACE] = f"which is not attached to the instance (using {selected_id})"
-    if not _is_valid_integer(tags.get(TAG_PRIORITY) or "0"):
-        errors[TAG_PRIORITY] = "which is not an integer from 0 to 999999 (using 0)"
-    if not _is_valid_boolean(tags.get(TAG_NOFAILOVER, "")):
-        errors[TAG_NOFAILOVER] = "which is neither true nor false (using false)"
     for name, value in _select_private_ip_tags(tags):
         if not IPV4_PATTERN.fullmatch(value):
             errors[PRIVATE_IP_TAG_PREFIX + name] = "which is not an IPv4 address (ignored)"

@@ -182,8 +182,6 @@ class RuleContext:
         nodes = self.state.verified_nodes.values()
         if self._is_joining(node) and any(map(self._is_available_standby, nodes)):
             return "reports that it joined the cluster, but no member has confirmed that"
-        if node.nofailover:
-            return "is tagged nofailover"
         return node.interface_problem(self.address.private_ip_index) or liveness.in_use_reason(
             self.state, self.address, self.now_ms
         )
@@ -196,7 +194,7 @@ class RuleContext:
         """
         return node.displaced_elastic_ip(self.address.private_ip_index)
 
-    def _rank(self, node: Node) -> tuple[bool, bool, int, bool, int, int, str]:
+    def _rank(self, node: Node) -> tuple[bool, bool, int, bool, int, str]:
         """Return the sort key of a claimant. The claimant with the lowest key is the best.
 
         These criteria make a claimant better, in order of importance:
@@ -206,7 +204,6 @@ class RuleContext:
           exclude the node, because an outage of the service would be worse.
         - It sees more cluster members.
         - The IP has no holder yet and is already on the claimant's network interface.
-        - It has a higher priority.
         - It claimed the IP earlier.
         - It has the lower instance ID. This only breaks ties.
         """
@@ -218,7 +215,7 @@ class RuleContext:
         loses_own_ip = self.displaced_elastic_ip(node) is not None
         # False sorts before True, and negating a number puts the highest value first.
         primary_keys = (not report.quorate, loses_own_ip, -len(report.members))
-        return (*primary_keys, not has_ip, -node.priority, first_claimed_ms, node.instance_id)
+        return (*primary_keys, not has_ip, first_claimed_ms, node.instance_id)
 
     def resource_state(self, node: Node) -> str:
         """Return the state of the IP's resource in the node's last report, such as "started".

@@ -382,8 +382,6 @@ class Node:
         interface_id: The ID of the network interface that receives floating IPs.
         private_ips: That interface's private IPs, by `Address.private_ip_index`. See
             `arbitration.private_ips` for the order. EC2 allows one Elastic IP per private IP.
-        priority: The node's preference among otherwise equal claimants. Higher values win.
-        nofailover: Whether a tag excludes the node from automatic failover.
         own_elastic_ips: The Elastic IPs on any of the instance's interfaces that do not belong to
             the cluster, by private IP.
         tag_errors: A description of invalid tags and of the values used instead, or "".
@@ -404,8 +402,6 @@ class Node:
     instance_id: str
     interface_id: str
     private_ips: tuple[str, ...]
-    priority: int = 0
-    nofailover: bool = False
     own_elastic_ips: Mapping[str, str] = field(default_factory=dict)
     tag_errors: str = ""
     source_dest_check_off: bool = False

@@ -220,8 +220,6 @@ class _ReplyBuilder:
         context = self.context
         if self.resource.claim is None:
             return None
-        if self.node.nofailover:
-            return reasons.NOFAILOVER
         # A pause does not block a node to which part of the resource group has already moved.
         if context.is_paused and not context.has_latest_group_grant(self.node):
             return reasons.PAUSED

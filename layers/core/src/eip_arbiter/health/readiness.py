@@ -225,7 +225,7 @@ def is_excluded_on_purpose(context: RuleContext, node: Node, findings: Ec2Findin
     """Return True if the node has no fault that would keep it from running the service.
 
     If such a node cannot take over, the cause is configuration that is probably intentional, such
-    as a tag or a Pacemaker constraint.
+    as a Pacemaker constraint.
     """
     fault = (
         unreachable_reason(context, node)

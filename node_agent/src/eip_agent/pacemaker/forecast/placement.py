@@ -7,8 +7,7 @@ service on AWS that moves IPs.
 
 A `could_run` of False does not make a node ineligible for automatic failover. The arbiter's rules
 assign the IP to a node on which Pacemaker really starts the resource, and ignore predictions. To
-exclude a node, use a Pacemaker constraint or the `nofailover` tag (see the arbiter's
-`RuleContext.ineligible_reason`). The arbiter uses a `could_run` of False to:
+exclude a node, use a location constraint. The arbiter uses a `could_run` of False to:
 
 - Show the node as not ready or degraded in status and alerts, and choose the advice for
   operators. It also skips its EC2 dry runs for a standby node that is not ready.

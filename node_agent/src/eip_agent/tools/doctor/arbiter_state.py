@@ -55,9 +55,6 @@ def check_arbiter_state(
         message = f"automatic failover of {settings.cluster_id} is paused until {until}"
         yield warning("Pause", message, f"Run: eip-arbiter resume {settings.cluster_id}")
     node = status.node(instance_id)
-    if node.nofailover:
-        message = f"{instance_id} is tagged eip-arbiter:nofailover, so automatic failover skips it"
-        yield warning("Tag nofailover", message, "Remove the tag if it is no longer needed.")
     if node.tag_errors:
         yield warning("Tags", f"{instance_id}: {node.tag_errors}", "Correct the instance's tags.")
     if node.last_report is None:  # The arbiter has no report from this instance.
