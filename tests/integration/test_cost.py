@@ -14,7 +14,7 @@ from eip_contract.service import ServiceInstance, ServiceStatus
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import rules
 from tests.support.local_arbiter import LocalArbiter
-from tests.support.writes import write_address, write_pause
+from tests.support.writes import write_address
 from tools.lab.emulator.cloud import AwsEmulator
 
 WRITE_UNIT_BYTES = 1024
@@ -162,7 +162,6 @@ def test_two_node_item_fits_one_write_unit_in_split_brain_and_barely_exceeds_it_
         state.addresses["eip"], request=pending_request, consecutive_failovers=100
     )
     write_address(local.arbiter.store, state, largest_address)
-    write_pause(local.arbiter.store, cluster.snapshot, until_ms)
     item = cluster.item()
     address = cluster.address
     assert None not in (address.request, address.split_brain_claimant)

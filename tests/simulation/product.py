@@ -114,23 +114,19 @@ def load_policy() -> Policy:
     return read_settings(environment).policy
 
 
-def classify_write(
-    before: ClusterState, after: ClusterState, entry: HistoryEntry | None
-) -> Literal["decision", "pause", "other"]:
-    """Return the purpose of the `Store.write` call in progress.
+def is_decision_write(before: ClusterState, after: ClusterState) -> bool:
+    """Return True if the `Store.write` call in progress commits a decision about an address.
 
-    The invariants apply only to decisions about an address. A tag sync can make the same change to
-    an address as a decision, so only the caller distinguishes the two.
+    The invariants apply only to such decisions. A tag sync can make the same change to an address
+    as a decision, so only the caller distinguishes the two.
     """
-    if entry and entry.rule in ("pause", "resume"):
-        return "pause"
     if after.addresses is before.addresses or after.nodes is not before.nodes:
-        return "other"
+        return False
     frame = inspect.currentframe()
     while frame and not frame.f_globals["__name__"].startswith("eip_arbiter."):
         frame = frame.f_back
     is_tag_sync = frame is not None and frame.f_globals["__name__"] == Discovery.__module__
-    return "other" if is_tag_sync else "decision"
+    return not is_tag_sync
 
 
 def get_incarnation(agent: Agent) -> int:

@@ -19,7 +19,6 @@ from tests.simulation.faults.basic_faults import FaultContext
 from tests.simulation.faults.error_rates import ErrorRates
 from tests.simulation.faults.schedules import INJECTORS, Fault
 from tests.simulation.invariants import operators, queries
-from tests.simulation.invariants.observer import NEVER
 from tests.simulation.invariants.run_observer import RunObserver
 from tests.simulation.model import clock
 from tests.simulation.model.clock import Loop
@@ -299,9 +298,6 @@ class World:
         self.log("RECOVERY: all faults have ended")
         self.error_rates.clear()
         for cluster in self.clusters:
-            snapshot = self.region.store.read(cluster.cluster_id)
-            if snapshot and snapshot.paused_until_ms:
-                self.operator_resume(cluster)
             cluster.pacemaker.corosync.heal()
             cluster.pacemaker.configuration.heal()
             for resource in sorted(cluster.pacemaker.configuration.disabled):
@@ -393,47 +389,6 @@ class World:
             self.result.counts[f"cancel {outcome}"] += 1
 
         self.region.operate(payload, f"c-{request_id}", on_response)
-
-    def operator_pause(self, cluster: SimulatedCluster, *, again: bool = False) -> None:
-        """Pause a cluster for an hour. The checks rely on the pause once it is acknowledged.
-
-        If `again` is set, a second operator requests a one-minute pause shortly afterward.
-        """
-        payload = {"action": "pause", "cluster": cluster.cluster_id, "minutes": 60}
-        shorter = {**payload, "minutes": 1}
-        requested_at = self.loop.now
-
-        def request_shorter_pause() -> None:
-            if requested_at > self.observer.resumed_at.get(cluster.cluster_id, NEVER):
-                self._call_api(shorter, lambda _: None)
-
-        def on_response(response: Any) -> None:
-            self.log(f"operator: {payload} -> {response}")
-            self.observer.on_pause_response(cluster, requested_at, response)
-            if requested_at <= self.observer.resumed_at.get(cluster.cluster_id, NEVER):
-                # The pause may have taken effect after a later resume request, so resume again.
-                self.operator_resume(cluster)
-            elif again and cluster.cluster_id in self.observer.paused_from:
-                self.loop.at(3.0, request_shorter_pause)
-
-        self._call_api(payload, on_response)
-
-    def operator_resume(self, cluster: SimulatedCluster) -> None:
-        """Resume a cluster, and retry until it is no longer paused."""
-        payload = {"action": "resume", "cluster": cluster.cluster_id}
-        self.observer.on_resume_request(cluster)
-
-        def on_response(response: Any) -> None:
-            self.log(f"operator: {payload} -> {response}")
-            snapshot = self.region.store.read(cluster.cluster_id)
-            if snapshot and snapshot.paused_until_ms:
-                self.loop.at(1.0, send_request)
-
-        def send_request() -> None:
-            if cluster.cluster_id not in self.observer.paused_from:  # Do not undo a newer pause.
-                self._call_api(payload, on_response)
-
-        send_request()
 
     def operator_stale_cancel(self, cluster: SimulatedCluster) -> None:
         """Cancel a failover request that is not pending, which must have no effect."""

@@ -150,12 +150,9 @@ def build_unhealthy_clusters() -> list[ClusterRecord]:
         build_cluster(
             "search", active_node(), standby_node(health_failures=("/srv is read-only",))
         ),
-        build_cluster(
-            "wiki",
-            active_node(),
-            standby_node(),
-            paused_until_ms=NOW + HOUR_MS,
-            paused_by="by alice: “kernel update”",
+        replace(
+            build_cluster("wiki", active_node(), standby_node()),
+            last_check=CheckResult(tag_errors=("two addresses are tagged for eip",)),
         ),
         build_cluster(
             "chat",
@@ -207,13 +204,13 @@ def build_fleet_after_failover() -> FakeFleet:
         HistoryEntry("web", 41, "eip", 8, at_ms, "grant", text, reports, "R070", facts),
         HistoryEntry(
             "web", 38, "*", 0, at_ms - 5 * DAY_MS, "update",
-            "web fails over automatically again (by alice)", "", "resume",
+            "web is no longer silenced (by alice)", "", "silence",
         ),
         HistoryEntry(
             "web", 37, "*", 0, at_ms - 5 * DAY_MS - HOUR_MS, "update",
-            "web is paused for 60 min: automatic failover is off, and addresses do not follow "
-            "services that Pacemaker moves (by alice: “kernel update”)",
-            "", "pause",
+            "web is silenced until 2026-11-17 13:29:00 UTC; DOWN alerts are still sent, and "
+            "failover is not affected (by alice: “kernel update”)",
+            "", "silence",
         ),
     )  # fmt: skip
     service = ServiceStatus((ServiceInstance("n2"),), ("eip", "nginx"))

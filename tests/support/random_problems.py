@@ -43,10 +43,8 @@ KINDS: dict[str, tuple[str, ReportOverrides, ReportOverrides]] = {
     "failed on both": ("eip/down", _FAILED, _FAILED),
     "both dead": ("eip/down", None, None),
     "holder dead, standby banned": ("eip/down", None, {"lost": ("n1",), **_BANNED}),
-    "patched in a pause": ("", {"lost": ("n2",)}, None),
     "a blip": ("", {}, {"pacemaker_state": "standby"}),
 }
-IN_A_PAUSE = "patched in a pause"
 LATEST_MINUTES = 3
 """The maximum delay between the start of a problem and its page."""
 

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from dataclasses import replace
 
 from eip_arbiter.decision.models import (
     Address,
     ClusterState,
     HistoryEntry,
+    Membership,
     ReportVersion,
     get_report_versions,
 )
@@ -25,11 +27,11 @@ def write_address(
     return store.write(state, state.with_addresses(address), read_set, entry)
 
 
-def write_pause(
-    store: Store, state: ClusterState, until_ms: int, entry: HistoryEntry | None = None
+def write_members(
+    store: Store, state: ClusterState, *members: str, entry: HistoryEntry | None = None
 ) -> Committed | Conflict:
-    """Pause the cluster, or resume it if `until_ms` is 0."""
-    return store.write(state, state.with_pause(until_ms), entry=entry)
+    """Replace the verified members, which changes no node and no address."""
+    return store.write(state, replace(state, membership=Membership(members=members)), entry=entry)
 
 
 def remove_nodes(

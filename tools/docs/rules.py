@@ -26,7 +26,6 @@ decides. See [Architecture](architecture.md) for the design and
 Each example is a test scenario, in which n1 and n2 are nodes, followed by the arbiter's message.
 """
 SECTIONS = {
-    "R010": ("Cluster is paused", "power-loss-while-paused"),
     "R020": ("Failover request", "request-target-claims"),
     "R030": ("Move is in progress", "move-is-in-progress"),
     "R031": ("Move is overdue", "move-is-overdue"),

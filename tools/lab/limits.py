@@ -67,7 +67,6 @@ class Limit(Enum):
     SERVICE_AFTER_MERGE = 30, "runs on the node that has the IP within {} s"
     TAKEOVER = 14, "the IP moves within {} s of the failure"
     FAILOVER_REQUEST = 15, "The target serves within {} s"
-    PAUSED_START = 15, "a start on a standby node fails within {} s"
     LOST_IP_STOP = 60, "stops the service there within {} s"
     MOVE_AFTER_GRANT = 22, "EC2 moves the IP within {} s"
     ROUTES_AGREE = 10, "route tables agree within {} s"
@@ -222,10 +221,10 @@ class Allowance(Enum):
         "the node's reports cannot reach the arbiter, or its agent or Pacemaker is not working",
         "to a node that cannot reach AWS, or whose agent or Pacemaker is not working",
     )
-    PAUSED = Terms(
+    REQUEST_PENDING = Terms(
         _SIM, None,
-        "an operator paused the cluster or has a failover request pending",
-        "while the cluster is paused or a failover request is pending",
+        "an operator has a failover request pending",
+        "while a failover request is pending",
     )
     AGENT_STARTING = Terms(
         _SIM, None,
@@ -384,11 +383,6 @@ class Allowance(Enum):
         _SIM, 0.5,
         "the function needs a moment between its deadline check and the EC2 call",
         "A call can begin {} s after the arbiter checked the deadline",
-    )
-    CONCURRENT_PAUSE = Terms(
-        _SIM, 5,
-        "two pauses of the same length were requested almost simultaneously",
-        "by at most {} s if two operators pause",
     )
 
     # The test machine. These do not apply to the product.

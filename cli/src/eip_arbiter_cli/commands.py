@@ -38,10 +38,6 @@ _WATCH_INTERVAL_SECONDS = 2.0
 """The refresh interval of --watch."""
 _MINUTES_PER_UNIT = {"m": 1, "h": 60, "d": 24 * 60}
 """The units of a duration such as `2h`."""
-_PAUSE_WARNING = (
-    "A pause also blocks planned moves by Pacemaker, so standby mode or a reboot of the active "
-    "node stops the service. To patch nodes, use `eip-arbiter silence` instead."
-)
 _OK_STATES = {"ok", "not_set_up"}
 """The cluster states for which `list` and `status` succeed."""
 _EXIT_CODE_HELP = "\n".join(
@@ -53,9 +49,6 @@ Query = Callable[[], tuple[Json, RenderableType, ExitCode]]
 """A function that queries the arbiter and returns the response, its rendering and an exit code."""
 
 _watch_option = click.option("--watch", is_flag=True, help="Refresh every two seconds.")
-_until_option = click.option(
-    "--until", help="End time, such as 2026-11-22T23:00:00Z. Use instead of a duration."
-)
 _failover_options = options.combine(
     click.option(
         "--timeout",
@@ -318,59 +311,9 @@ def _send_change(context: Context, action: str, cluster: str, **fields: Any) -> 
 
 
 @cli.command()
-@options.cluster_argument
-@click.option("--for", "duration", help="Duration, such as 30m, 2h or 7d. Defaults to one hour.")
-@click.option("--minutes", type=click.IntRange(1), hidden=True, help="Replaced by --for.")
-@_until_option
-@options.yes_option
-@options.reason_option
-@global_options_and_context
-def pause(
-    context: Context, /, cluster: str | None, duration: str | None, yes: bool, **fields: Any
-) -> None:
-    """Pause automatic failover for a limited time.
-
-    A pause also blocks planned moves by Pacemaker, so standby mode or a reboot of the active node
-    stops the service. To patch nodes, use `silence` instead.
-
-    \b
-    Example:
-      eip-arbiter pause web --for 30m -m "network maintenance"
-    """
-    cluster = context.resolve_cluster(cluster)
-    if duration and fields["minutes"]:
-        raise CommandError("--for cannot be combined with --minutes", ExitCode.USAGE)
-    # The arbiter refuses a duration that is too long, or is combined with --until.
-    if duration or not (fields["minutes"] or fields["until"]):
-        fields["minutes"] = _parse_minutes(duration or "1h")
-    # A pause moves nothing by itself, so a script does not have to confirm it.
-    context.confirm(f"{_PAUSE_WARNING} Pause {cluster}?", yes=yes or not sys.stdin.isatty())
-    _send_change(context, "pause", cluster, **fields)
-
-
-@cli.command()
-@options.cluster_argument
-@options.yes_option
-@options.reason_option
-@global_options_and_context
-def resume(context: Context, cluster: str | None, yes: bool, reason: str | None) -> None:
-    """Resume automatic failover after a pause.
-
-    If the pause prevented a failover, that failover happens immediately.
-
-    \b
-    Example:
-      eip-arbiter resume web
-    """
-    cluster = context.resolve_cluster(cluster)
-    context.confirm(f"Resume automatic failover for {cluster}? An address may move now.", yes=yes)
-    _send_change(context, "resume", cluster, reason=reason)
-
-
-@cli.command()
 @click.argument("key", metavar="CLUSTER|PROBLEM", shell_complete=options.complete_cluster)
 @click.option("--for", "duration", help="Duration, such as 30m, 2h or 7d. Defaults to one day.")
-@_until_option
+@click.option("--until", help="End time, such as 2026-11-22T23:00:00Z. Use instead of a duration.")
 @click.option("--end", is_flag=True, help="End the silence.")
 @options.reason_option
 @global_options_and_context

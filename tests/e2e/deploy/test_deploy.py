@@ -250,7 +250,7 @@ def test_upgrade_applies_new_code_and_defaults_and_keeps_data_and_custom_values(
 ) -> None:
     store = DynamoDbStore(aws.client("dynamodb"), aws.get_outputs(NAME)["TableName"])
     store.register("web", node(1, None), (address(),))
-    assert call_api(aws, NAME, action="pause", cluster="web", minutes=60)["outcome"] == "paused"
+    assert call_api(aws, NAME, action="silence", cluster="web", minutes=60)["outcome"] == "ok"
     before, old_layers = aws.list_resources(NAME), list_core_layers(aws)
     with (aws.build_dir / "Core/python/eip_arbiter/__init__.py").open("a") as module:
         module.write("# A newer version.\n")
@@ -280,7 +280,7 @@ def test_upgrade_applies_new_code_and_defaults_and_keeps_data_and_custom_values(
     assert get_runbook_urls(aws, NAME) == dict.fromkeys(FUNCTIONS, DEFAULT_RUNBOOK)
     groups = aws.client("logs").describe_log_groups(logGroupNamePrefix=f"/aws/lambda/{NAME}-")
     assert {group["retentionInDays"] for group in groups["logGroups"]} == {7}
-    assert call_api(aws, NAME, action="status", cluster="web")["paused_until_ms"]
+    assert call_api(aws, NAME, action="history", cluster="web")["entries"]
 
 
 def test_second_config_environment_saves_separate_settings(aws: Emulator) -> None:
@@ -311,7 +311,7 @@ def test_two_stacks_share_no_resources_or_state(aws: Emulator) -> None:
         "unknown cluster 'web'"
         in call_api(aws, SECOND_NAME, action="status", cluster="web")["message"]
     )
-    assert call_api(aws, NAME, action="status", cluster="web")["paused_until_ms"]
+    assert call_api(aws, NAME, action="history", cluster="web")["entries"]
 
 
 def test_failed_sam_deploy_rolls_back_and_can_be_retried(aws: Emulator) -> None:
@@ -340,7 +340,7 @@ def test_failed_sam_deploy_rolls_back_and_can_be_retried(aws: Emulator) -> None:
     assert aws.describe_stack(NAME)["StackStatus"] == "UPDATE_ROLLBACK_COMPLETE"
     assert aws.list_resources(NAME) == before
     assert get_runbook_urls(aws, NAME) == dict.fromkeys(FUNCTIONS, DEFAULT_RUNBOOK)
-    assert call_api(aws, NAME, action="resume", cluster="web")["outcome"] == "resumed"
+    assert call_api(aws, NAME, action="silence", cluster="web", end=True)["outcome"] == "ok"
     assert aws.deploy(NAME, RunbookUrl=CUSTOM_RUNBOOK).returncode == 0
     assert get_runbook_urls(aws, NAME) == dict.fromkeys(FUNCTIONS, CUSTOM_RUNBOOK)
     assert get_runbook_urls(aws, SECOND_NAME) == dict.fromkeys(FUNCTIONS, "")

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Callable, Iterator
-from dataclasses import replace
 from functools import cache
 from typing import Any
 
@@ -16,12 +15,12 @@ import pytest
 from eip_arbiter.api.queries import format_summary
 from eip_arbiter.aws.fleet_store import decode_check_result, encode_check_result
 from eip_arbiter.decision import decide
-from eip_arbiter.decision.models import ClusterState, FailoverRequest, Update
+from eip_arbiter.decision.models import ClusterState, FailoverRequest, RequestOutcome, Update
 from eip_arbiter.health.models import CheckResult
 from eip_arbiter.reconciler.alerts import update_alerts
 from eip_contract.report import ReasonCode, RequestProgress
 
-from tests.support.builders import N1, N2, NOW, POLICY, address, snapshot
+from tests.support.builders import N2, NOW, POLICY, address, snapshot
 from tests.support.noise import VARIANTS, Noise, rebuild, strip_text
 from tests.unit.health import test_problems as problem_examples
 from tests.unit.health.test_problems import CHECKER, LOST_N1, n1, n2
@@ -51,20 +50,10 @@ def assert_unchanged(compute: Callable[[], dict[str, Any]], noise: Noise, *recor
 
 
 def compute_decisions() -> dict[str, Any]:
-    """Apply the rules to each example, also with the cluster paused."""
+    """Apply the rules to each example."""
     return {
-        f"{name}, paused {is_paused}": strip_text(
-            decide(
-                rebuild(
-                    replace(each.state, paused_until_ms=NOW + 60_000) if is_paused else each.state
-                ),
-                each.resource,
-                POLICY,
-                NOW,
-            )
-        )
+        name: strip_text(decide(rebuild(each.state), each.resource, POLICY, NOW))
         for name, each in load_scenarios().items()
-        for is_paused in (False, True)
     }
 
 
@@ -75,8 +64,8 @@ def test_rule_decisions_are_unchanged_by_noise(noise: Noise) -> None:
 
 
 def compute_request_ends() -> dict[str, Any]:
-    """End a request during a pause, after its grant. Only a failure is followed by a failback."""
-    request = FailoverRequest("ops-1", N2, False, NOW - 30_000, NOW + 60_000, previous_holder=N1)
+    """End a request after its grant."""
+    request = FailoverRequest("ops-1", N2, False, NOW - 30_000, NOW + 60_000)
     granted = address(holder=N2, changed_at_ms=NOW - 5_000, request=request)
     targets = {
         "completed": n2(state="started", request=RequestProgress("ops-1", "done")),
@@ -84,18 +73,16 @@ def compute_request_ends() -> dict[str, Any]:
     }
     results = {}
     for name, target in targets.items():
-        state = replace(snapshot(n1(state="stopped"), target, at=granted), paused_until_ms=NOW + 1)
+        state = snapshot(n1(state="stopped"), target, at=granted)
         decision = decide(state, "eip", POLICY, NOW)
         assert isinstance(decision, Update)
-        results[name] = decision.request and decision.request.target, strip_text(decision)
+        results[name] = decision.facts.request_outcome, strip_text(decision)
     return results
 
 
-def test_failback_after_a_failover_request_is_unchanged_by_noise(noise: Noise) -> None:
-    failback_targets = {
-        name: node for name, (node, _) in get_baseline(compute_request_ends).items()
-    }
-    assert failback_targets == {"completed": None, "failed": N1}
+def test_end_of_a_failover_request_is_unchanged_by_noise(noise: Noise) -> None:
+    outcomes = {name: outcome for name, (outcome, _) in get_baseline(compute_request_ends).items()}
+    assert outcomes == {"completed": RequestOutcome.COMPLETED, "failed": RequestOutcome.FAILED}
     assert_unchanged(compute_request_ends, noise, "RequestEnd", "RequestProgress")
 
 

@@ -12,7 +12,7 @@ from tests.support.fake_region import JSON, OF_CLUSTER, UNTAGGED_INSTANCE, Regio
 
 ACTIONS = st.sampled_from(
     [
-        *("status", "failover", "switchover", "cancel", "pause", "resume"),
+        *("status", "failover", "switchover", "cancel"),
         *("history", "doctor", "silence", "reboot", "", None, 7),
     ]
 )
@@ -36,7 +36,9 @@ REQUESTS = st.fixed_dictionaries(
         "request": st.sampled_from(["ops-1", "ops-2", "", 7]),
         "by": st.sampled_from(["alice", "", "x" * 121, "a\nb", None]),
         "reason": st.sampled_from(["a drill", "", 7]),
-        "problem": st.sampled_from(["web/pause", "other/pause", "web/../x", "x" * 2000, "", 7]),
+        "problem": st.sampled_from(
+            ["web/eip/down", "other/eip/down", "web/../x", "x" * 2000, "", 7]
+        ),
         "end": st.sampled_from([True, False, "yes"]),
         "dryrun": st.booleans(),
     },

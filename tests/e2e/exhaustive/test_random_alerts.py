@@ -23,7 +23,6 @@ from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import LocalReconciler
 from tests.support.random_problems import (
-    IN_A_PAUSE,
     KINDS,
     InjectedProblem,
     by_minute,
@@ -58,11 +57,8 @@ def plan_problems(cluster_ids: list[str]) -> list[InjectedProblem]:
     return problems
 
 
-def simulate_minute(cluster: Cluster, problem: InjectedProblem | None, minute: int) -> None:
-    """Apply the operator's action and send the nodes' reports for one minute."""
-    if problem and (problem.kind, problem.begins) == (IN_A_PAUSE, minute):
-        minutes = problem.ends - problem.begins
-        cluster.local.call_api({"action": "pause", "cluster": cluster.id, "minutes": minutes})
+def simulate_minute(cluster: Cluster, problem: InjectedProblem | None) -> None:
+    """Send the nodes' reports for one minute."""
     n1_changes, n2_changes = KINDS[problem.kind][1:] if problem else ({}, {})
     for build_report, name, node_changes in (
         (cluster.runs, "n1", n1_changes),
@@ -99,7 +95,7 @@ def test_each_problem_pages_and_emails_once_when_opened_and_once_when_resolved(
     for minute in range(1, minutes):
         local.now_ms = start_ms + 60_000 * minute
         for cluster in clusters:
-            simulate_minute(cluster, problems_by_minute.get((cluster.id, minute)), minute)
+            simulate_minute(cluster, problems_by_minute.get((cluster.id, minute)))
         reconciler.run()
         for sent in (sent for event in events for sent in render_payloads("pager", event)):
             key = "/".join(names.get(p, p) for p in sent.get("dedup_key", "").split("/")[2:])

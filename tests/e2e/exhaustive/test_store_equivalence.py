@@ -31,7 +31,7 @@ from tests.simulation.product import (
 )
 from tests.support import builders
 from tests.support.builders import build_refusal
-from tests.support.writes import remove_nodes, write_pause
+from tests.support.writes import remove_nodes, write_members
 from tools.lab.emulator.cloud import AwsEmulator
 
 STEP_WEIGHTS = {
@@ -40,7 +40,7 @@ STEP_WEIGHTS = {
     "register": 3,
     "commit": 3,
     "settle": 2,
-    "pause": 1,
+    "members": 1,
     "forget": 1,
     "flush_outbox": 2,
     "sync_addresses": 1,
@@ -48,7 +48,7 @@ STEP_WEIGHTS = {
     "history": 1,
 }
 """The weight of each step, chosen so that most steps find the data that they act on."""
-RETRIED_STEPS = ("record", "commit", "settle", "pause", "forget")
+RETRIED_STEPS = ("record", "commit", "settle", "members", "forget")
 """The steps that consist of one conditional write, which the client may have to retry."""
 
 
@@ -200,12 +200,15 @@ class StorePair:
             self._pick_flushed(rng),
         )
 
-    def pause(self, store: Store, number: int, rng_state: Any) -> Any:
+    def members(self, store: Store, number: int, rng_state: Any) -> Any:
         rng = self._restore_rng(rng_state)
         state = self._pick_state(rng)
         if state is None:
             return None
-        return write_pause(store, state, self.at_ms * (number % 2), self._maybe_entry(state, rng))
+        # Always change the members. A retried write that changes nothing compares the whole state,
+        # including the table ID, which differs between the two stores.
+        members = [] if state.membership.members else [self._instance(number)]
+        return write_members(store, state, *members, entry=self._maybe_entry(state, rng))
 
     def forget(self, store: Store, number: int, rng_state: Any) -> Any:
         rng = self._restore_rng(rng_state)

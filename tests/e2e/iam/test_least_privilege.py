@@ -108,9 +108,7 @@ def run_all_operations(aws: AwsEmulator, cluster: Cluster) -> None:
         ("status", {}),
         ("history", {}),
         ("doctor", {}),
-        ("pause", {"minutes": 1}),
-        ("silence", {"problem": f"{cluster.id}/pause", "minutes": 1}),
-        ("resume", {}),
+        ("silence", {"minutes": 1}),
         ("failover", {"target": "n2", "request_id": "ops-1"}),
     ):
         assert cluster.call_api(api_action, **request)[

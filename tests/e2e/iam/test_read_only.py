@@ -194,8 +194,6 @@ def test_cli_shows_clusters_and_denies_changes(
             for name in (
                 "switchover --to n2",
                 "failover --to n2",
-                "pause",
-                "resume",
                 "leave",
             )
         ),

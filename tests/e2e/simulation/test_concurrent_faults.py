@@ -171,26 +171,6 @@ def test_group_moves_to_the_third_node_when_ec2_rejects_the_second(
     assert sim.advance(50) <= 15
 
 
-def test_start_that_was_refused_during_a_pause_is_retried_after_resume(seed: int) -> None:
-    sim = ScriptedRun(seed, group=True)
-    sim.world.operator_pause(sim.cluster)
-    sim.advance(1)
-    cut_power(sim, sim.active)
-    sim.advance(15)
-    assert sim.others[0].has_pending_cleanup("eip")
-    sim.world.operator_resume(sim.cluster)
-    assert sim.advance(30) <= 10
-
-
-def test_group_finishes_moving_when_paused_between_its_grants(seed: int) -> None:
-    sim = ScriptedRun(seed, group=True)
-    sim.cluster.pacemaker.stop(sim.active.peer)
-    sim.advance_until_granted()
-    sim.world.operator_pause(sim.cluster)
-    assert sim.advance(30) <= 10
-    assert sim.is_serving(sim.others[0])
-
-
 def test_refused_node_takes_over_when_an_ungrouped_resource_fails(seed: int) -> None:
     sim = create_split_brain(ScriptedRun(seed))
     fail_permanently(sim, "eip")

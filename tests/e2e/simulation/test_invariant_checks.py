@@ -262,28 +262,17 @@ def flood_ec2_and_alerts(run: FaultyRun) -> None:
 # Operator requests.
 
 
-@violates("no_grant_while_paused", "pause_is_not_shortened", "paused_start_fails_fast")
-def ignore_pause(run: FaultyRun) -> None:
-    run.world.operator_pause(run.cluster)
-    run.advance(2)
-    run.observer.on_start(run.other, "eip")
-    run.skip(30)
-    run.end_action(run.other, "start", 1)
-    run.grant()
-    run.observer.on_pause_written(run.state, run.region.clock_ms() + 60_000)
-
-
 @violates("operator_gets_response")
 def crash_during_request(run: FaultyRun) -> None:
     run.observer.on_request_response("request-1", "failover", KeyError("n2"))
 
 
 @violates("response_matches_state")
-def confirm_pause_without_recording_it(run: FaultyRun) -> None:
+def confirm_cancel_without_recording_it(run: FaultyRun) -> None:
     invocation = Invocation(1, run.observer.now, run.region.store)
-    request = {"action": "pause", "cluster": "c1", "by": "alice"}
+    request = {"action": "cancel", "cluster": "c1", "by": "alice"}
     run.observer.check(
-        operators.check_response_matches_state, request, {"outcome": "paused"}, invocation
+        operators.check_response_matches_state, request, {"outcome": "canceled"}, invocation
     )
 
 

@@ -53,11 +53,8 @@ def test_service_keeps_its_ip_when_restarted_in_a_split_brain(seed: int) -> None
     assert sim.term == term
 
 
-@pytest.mark.variants(paused=[True, False])
-def test_whole_group_follows_a_failover_request_for_one_of_its_ips(seed: int, paused: bool) -> None:
+def test_whole_group_follows_a_failover_request_for_one_of_its_ips(seed: int) -> None:
     sim = ScriptedRun(seed, group=True)
-    if paused:
-        sim.world.operator_pause(sim.cluster)
     sim.partition_active()
     sim.advance(30)
     sim.world.operator_failover(sim.cluster, sim.others[0], force=True)
@@ -104,24 +101,6 @@ def test_old_holder_serves_again_when_the_target_dies_during_the_move(seed: int)
     sim.world.observer.mark_disturbed(sim.others[0])
     sim.others[0].cut_power()
     assert sim.advance(40) <= 25  # The ban's lifetime plus the grace period of a new holder.
-
-
-@pytest.mark.variants(dies=[False, True])
-def test_failed_failover_request_is_rolled_back_during_a_pause(seed: int, dies: bool) -> None:
-    sim = ScriptedRun(seed)
-    target, term = sim.others[0], sim.term
-    sim.world.operator_pause(sim.cluster)
-    sim.advance(1)
-    sim.world.operator_failover(sim.cluster, target, force=False)
-    while sim.term == term and sim.world.loop.now < 80:
-        sim.world.loop.run_until(sim.world.loop.now + 0.1)
-    sim.world.observer.mark_disturbed(target)
-    if dies:
-        target.cut_power()
-    else:
-        sim.ec2.refused[target.interface_id] += 1
-    assert sim.advance(60) <= 30
-    assert (sim.is_serving(sim.active), sim.term) == (True, term + 2)
 
 
 def test_failover_request_does_not_move_an_independent_service(seed: int) -> None:
@@ -205,20 +184,6 @@ def test_aws_outage_in_a_split_brain_causes_no_move(seed: int, seconds: int) -> 
     sim.advance(seconds)
     sim.active.aws_disconnections = other.aws_disconnections = 0
     assert (sim.advance(20), sim.term) == (0, term)
-
-
-def test_forced_failover_during_a_pause_moves_a_group_from_a_holder_without_pacemaker(
-    seed: int,
-) -> None:
-    sim = ScriptedRun(seed, group=True)
-    sim.world.operator_pause(sim.cluster)
-    sim.advance(1)
-    sim.cluster.pacemaker.stop(sim.active.peer)
-    sim.advance(10)
-    sim.active.restart_agent(cleanly=True)
-    sim.advance(10)
-    sim.world.operator_failover(sim.cluster, sim.others[0], force=True)
-    assert sim.advance(30) <= 15
 
 
 def test_node_with_the_ip_keeps_serving_although_ec2_rejects_the_move(seed: int) -> None:

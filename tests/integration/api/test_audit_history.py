@@ -28,29 +28,15 @@ def read_latest_entry(cluster: Cluster) -> dict[str, Any]:
     ],
     ids=["neither", "by", "reason", "both"],
 )
-def test_pause_and_resume_are_recorded_with_author_and_reason(
+def test_cluster_wide_action_is_recorded_with_author_and_reason(
     cluster: Cluster, author: dict[str, str], suffix: str
 ) -> None:
     cluster.settle_on_n1()
-    response = cluster.call_api("pause", minutes=5, **author)
+    response = cluster.call_api("remove-node", node="n2", **author)
     entry = read_latest_entry(cluster)
-    assert (entry["kind"], entry["rule"]) == ("update", "pause")
+    assert (entry["kind"], entry["rule"]) == ("update", "remove-node")
     assert (entry["resource"], entry["term"]) == (ALL_RESOURCES, 0)
     assert entry["message"] == f"{response['message']}{suffix}"
-    response = cluster.call_api("resume", **author)
-    entry = read_latest_entry(cluster)
-    assert (entry["kind"], entry["rule"]) == ("update", "resume")
-    assert entry["message"] == f"{response['message']}{suffix}"
-
-
-def test_move_that_resume_unblocks_is_recorded_after_the_resume(cluster: Cluster) -> None:
-    cluster.settle_on_n1()
-    cluster.call_api("pause", minutes=5)
-    cluster.send(cluster.report("n1", cause="release"))
-    cluster.send(cluster.keeps_claiming("n2", lost=()))
-    cluster.call_api("resume", **AUTHOR)
-    moved, resumed, paused, _ = cluster.call_api("history")["entries"]
-    assert [entry["rule"] for entry in (moved, resumed, paused)] == ["R061", "resume", "pause"]
 
 
 def test_accepted_request_is_recorded_before_its_grant(cluster: Cluster) -> None:

@@ -20,10 +20,7 @@ from tests.support.stack_fixtures import NewCluster
 from tools.lab.emulator.cloud import AwsEmulator
 
 SAMPLES = sorted((ROOT / "events" / "invoke").glob("*.json"))
-ACTIONS = (
-    "cancel, doctor, failover, history, leave, list, pause, "
-    "remove-node, resume, silence, status, switchover"
-)
+ACTIONS = "cancel, doctor, failover, history, leave, list, remove-node, silence, status, switchover"
 
 
 @pytest.mark.parametrize("path", SAMPLES, ids=lambda path: path.stem)

@@ -156,22 +156,16 @@ def test_list_is_refused_when_all_dynamodb_calls_fail(
     assert response["message"].startswith("cannot read the table: DynamoDB call failed")
 
 
-def test_pending_request_and_pause_are_listed_as_in_status(healthy_cluster: Cluster) -> None:
+def test_pending_request_is_listed_as_in_status(healthy_cluster: Cluster) -> None:
     healthy_cluster.call_api("failover", target="n2", request_id="ops-1")
-    healthy_cluster.call_api("pause", minutes=5, by="alice", reason="a drill")
     with fleet(healthy_cluster, [healthy_cluster.id]):
         (summary,) = list_clusters(healthy_cluster)["clusters"]
     status = healthy_cluster.call_api("status")
     assert summary["addresses"][0]["request"] == status["addresses"][0]["request"]
     assert summary["addresses"][0]["request"]["id"] == "ops-1"
-    assert (summary["paused_until"], summary["paused_until_ms"]) == (
-        status["paused_until"],
-        status["paused_until_ms"],
-    )
     assert summary["problems"] == [{**problem, "since_ms": ANY} for problem in status["problems"]]
-    request_problem, pause_problem = format_problems(summary)
+    (request_problem,) = format_problems(summary)
     assert request_problem.startswith(f"{healthy_cluster.id}: the service is being moved to n2")
-    assert "Paused by alice: “a drill”." in pause_problem
 
 
 @pytest.mark.parametrize("limit", [0, 10_001, "all", True])

@@ -57,7 +57,7 @@ class TestHistory:
             local.arbiter.store.append_history(entry)
         pages = [local.query("history", cluster, limit=2)]
         local.wait(1)
-        local.query("pause", cluster, minutes=5)
+        local.query("silence", cluster, minutes=5)
         while token := pages[-1]["next_token"]:
             pages.append(local.query("history", cluster, limit=2, next_token=token))
         resources = [[entry["resource"] for entry in page["entries"]] for page in pages]
@@ -109,17 +109,6 @@ class TestPlan:
         address = self.plan(local, cluster)
         assert (address["to"], address["rule"]) == (None, "R999")
         assert address["reasons"] == ["n2 is unhealthy: its agent reports “disk full”"]
-
-    def test_plan_for_a_paused_cluster_predicts_that_no_node_would_serve(
-        self, cluster: Cluster, local: LocalArbiter
-    ) -> None:
-        local.settle_on_n1(cluster)
-        local.call_api({"action": "pause", "cluster": cluster.id, "minutes": 60})
-        address = self.plan(local, cluster)
-        assert (address["to"], address["rule"]) == (None, "R010")
-        expected = f"no node would serve {cluster.public_ip} (eip): {cluster.id} is paused"
-        assert address["message"].startswith(f"If n1 fails now, {expected}; ")
-        assert address["reasons"] == [f"{cluster.id} is paused"]
 
     def test_plan_excludes_a_standby_node_that_a_peer_just_lost(
         self, cluster: Cluster, local: LocalArbiter

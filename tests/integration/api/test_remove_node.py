@@ -133,7 +133,7 @@ class TestDuplicateNodeName:
     def test_history_evidence_includes_every_instance(
         self, cluster: Cluster, local: LocalArbiter
     ) -> None:
-        local.call_api({"action": "pause", "cluster": cluster.id, "minutes": 1})
+        local.request_failover(cluster, cluster.instance("n2"))
         evidence = cluster.history("update")[-1]["evidence"]["S"]
         for node in cluster.world.nodes.values():
             assert f'"{node.instance_id}":{{"node":"n' in evidence

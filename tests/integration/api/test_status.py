@@ -21,7 +21,6 @@ def test_status_of_a_healthy_cluster_shows_addresses_nodes_and_current_rule(
     assert (status["outcome"], status["cluster"]) == ("ok", cluster.id)
     assert status["message"] == f"{cluster.id} is ok: eip runs on n1, and a failover would work."
     assert (status["severity"], status["state"], status["problems"]) == (None, "ok", [])
-    assert (status["paused_until_ms"], status["paused_until"]) == (None, None)
     (address,) = status["addresses"]
     assert (address["resource"], address["address"]) == ("eip", cluster.public_ip)
     assert (address["active_node"], address["active_instance"]) == ("n1", cluster.instance("n1"))
@@ -35,18 +34,6 @@ def test_status_of_a_healthy_cluster_shows_addresses_nodes_and_current_rule(
     assert 0 <= n1["report_age_ms"] < 60_000
     assert [call.operation for call in cluster.calls(since, "Api")] == ["GetItem"] * 3
     assert cluster.table() == before
-
-
-def test_status_shows_when_the_pause_ends(cluster: Cluster, local: LocalArbiter) -> None:
-    local.settle_on_n1(cluster)
-    paused = local.call_api({"action": "pause", "cluster": cluster.id, "minutes": 5})
-    status = local.call_api({"action": "status", "cluster": cluster.id})
-    assert (status["paused_until_ms"], status["paused_until"]) == (
-        paused["until_ms"],
-        paused["until"],
-    )
-    assert status["message"].startswith(f"{cluster.id}: automatic failover is paused until ")
-    assert f"{paused['until'][11:16]} UTC" in status["message"]
 
 
 def test_status_shows_the_pending_request_and_when_it_expires(

@@ -16,10 +16,7 @@ from tests.support.invocations import assert_refused
 from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
 
-ACTIONS = (
-    "cancel, doctor, failover, history, leave, list, pause, "
-    "remove-node, resume, silence, status, switchover"
-)
+ACTIONS = "cancel, doctor, failover, history, leave, list, remove-node, silence, status, switchover"
 NAME_FORMAT = "at most 64 letters, digits, dots, dashes and underscores"
 TEXT = "at most 120 printable ASCII characters"
 TIME_FORMAT = "expected a time such as 2026-11-22T23:00:00Z"
@@ -60,8 +57,7 @@ def test_misspelled_dry_run_field_is_refused_and_moves_nothing(
         ("status", {}, "cluster"),
         ("history", {}, "cluster, limit, next_token"),
         ("doctor", {}, "cluster"),
-        ("resume", {}, "by, cluster, reason"),
-        ("pause", {"minutes": 1}, "by, cluster, minutes, reason, until"),
+        ("silence", {"minutes": 1}, "by, cluster, end, minutes, problem, reason, until"),
         ("cancel", {}, "by, cluster, reason, request, resource"),
         ("remove-node", {"node": "n2"}, "by, cluster, node, reason"),
         ("leave", {}, "by, cluster, dry_run, gone, reason"),
@@ -89,7 +85,7 @@ def test_widget_context_from_a_dashboard_button_is_accepted(cluster: Cluster) ->
     ("payload", "problems"),
     [
         (
-            {"action": "pause", "cluster": "web", "until": "2026-01-01T00:00:00Z", "minutes": 1},
+            {"action": "silence", "cluster": "web", "until": "2026-01-01T00:00:00Z", "minutes": 1},
             ["specify either until or minutes, not both"],
         ),
         (
@@ -121,19 +117,19 @@ def test_widget_context_from_a_dashboard_button_is_accepted(cluster: Cluster) ->
             [f"request_id is {{}}: expected an ID for this request, {NAME_FORMAT}"],
         ),
         (
-            {"action": "resume", "cluster": "web", "by": "a\n", "reason": "x" * 121},
+            {"action": "cancel", "cluster": "web", "by": "a\n", "reason": "x" * 121},
             [
                 f"by is 'a\\n': expected the operator's name, {TEXT}",
                 f"reason is '{'x' * 47}...: expected an explanation, {TEXT}",
             ],
         ),
         (
-            {"action": "pause", "cluster": "web", "minutes": 10**9},
-            ["minutes is 1000000000: expected an integer from 1 to 10080"],
+            {"action": "silence", "cluster": "web", "minutes": 10**9},
+            ["minutes is 1000000000: expected an integer from 1 to 129600"],
         ),
         (
-            {"action": "pause", "cluster": "web"},
-            ["minutes is missing: expected an integer from 1 to 10080"],
+            {"action": "silence", "cluster": "web"},
+            ["minutes is missing: expected an integer from 1 to 129600"],
         ),
         (
             {"action": "cancel", "resource": "<b>", "x": 1},
@@ -169,18 +165,18 @@ def test_unknown_action_is_refused_with_the_list_of_valid_actions(
     assert reason == f"action is {shown_action}: expected one of {ACTIONS}"
 
 
-class TestPauseUntil:
-    def test_pause_accepts_an_end_time_instead_of_minutes(
+class TestSilenceUntil:
+    def test_silence_accepts_an_end_time_instead_of_minutes(
         self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
         until = datetime.fromtimestamp((local.now_ms + 90_100) / 1000, UTC)
-        request = {"action": "pause", "cluster": cluster.id, "until": until.isoformat()}
+        request = {"action": "silence", "cluster": cluster.id, "until": until.isoformat()}
         response = local.call_api(request)
         assert response["until_ms"] == int(until.timestamp() * 1000)
-        assert datetime.fromisoformat(response["until"]) == until
-        assert cluster.snapshot.paused_until_ms == response["until_ms"]
-        assert "paused for 2 min" in response["message"]
+        assert local.fleet.read_last_check(cluster.id).silences == {
+            cluster.id: response["until_ms"]
+        }
 
     @pytest.mark.parametrize(
         ("until", "suffix"),
@@ -190,7 +186,7 @@ class TestPauseUntil:
                 "2026-11-22T13:30:00+01:00",
                 ", which is in the past: it is now 2026-11-22T13:00:00.000Z",
             ),
-            ("2026-11-29T13:00:01Z", ", which is more than 7 days ahead"),
+            ("2027-02-20T13:00:01Z", ", which is more than 90 days ahead"),
             ("2026-11-22T14:00:00", f", which has no time zone: {TIME_FORMAT}"),
             ("tomorrow", f": {TIME_FORMAT}"),
             (1_795_356_000, f": {TIME_FORMAT}"),
@@ -203,8 +199,8 @@ class TestPauseUntil:
     ) -> None:
         local.settle_on_n1(cluster)
         local.now_ms = 1_795_352_400_000
-        request = {"action": "pause", "cluster": cluster.id, "until": until}
+        request = {"action": "silence", "cluster": cluster.id, "until": until}
         with pytest.raises(RefusedError) as refusal:
             local.dispatch(request)
         assert str(refusal.value) == f"until is {format_untrusted(until)}{suffix}"
-        assert cluster.snapshot.paused_until_ms == 0
+        assert not local.fleet.read_last_check(cluster.id).silences

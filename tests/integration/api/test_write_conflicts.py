@@ -53,7 +53,6 @@ def dispatch_with_conflicts(
     ("request_", "outcome"),
     [
         ({"action": "switchover", "active_node": "n1", "target": "n2"}, "accepted"),
-        ({"action": "pause", "minutes": 5}, "paused"),
         ({"action": "remove-node", "node": "n2"}, "removed"),
     ],
     ids=lambda value: value["action"] if isinstance(value, dict) else "",
@@ -64,25 +63,6 @@ def test_action_is_applied_once_despite_write_conflicts(
     assert dispatch_with_conflicts(local, cluster, 3, request_)["outcome"] == outcome
     messages = [entry["message"]["S"] for entry in cluster.history("update")]
     assert len([entry for entry in messages if entry.startswith(request_["action"])]) == 1
-
-
-def test_resume_ends_the_existing_pause_but_not_a_concurrent_one(
-    cluster: Cluster, local: LocalArbiter
-) -> None:
-    pause = {"action": "pause", "cluster": cluster.id, "minutes": 5}
-    resume = {"action": "resume"}
-    assert dispatch_with_conflicts(local, cluster, 3, resume)["outcome"] == "resumed"
-    local.call_api(pause)
-    assert dispatch_with_conflicts(local, cluster, 3, resume)["outcome"] == "resumed"
-    assert cluster.snapshot.paused_until_ms == 0
-    local.call_api(pause)
-    store = ConflictingStore(local, cluster, conflicts=1)
-    store.concurrent_write = lambda: local.call_api({**pause, "minutes": 60, "by": "bob"})
-    with pytest.raises(RefusedError, match=r"by bob.*newer than your request"):
-        local.dispatch(
-            {**resume, "cluster": cluster.id}, "r", arbiter=replace(local.arbiter, store=store)
-        )
-    assert cluster.snapshot.paused_until_ms > local.now_ms
 
 
 def test_action_is_refused_when_every_attempt_conflicts(

@@ -99,12 +99,12 @@ def test_failover_is_abandoned_if_the_active_node_reports_before_the_commit(
     assert cluster.world.holder() == "n1"
 
 
-def test_failover_is_abandoned_if_the_cluster_is_paused_before_the_commit(
+def test_failover_is_abandoned_if_the_claimant_is_removed_before_the_commit(
     cluster: Cluster, local: LocalArbiter
 ) -> None:
     claim = local.time_out_n1(cluster)
-    pause = {"action": "pause", "cluster": cluster.id, "minutes": 5}
-    with after_next_write(local, lambda: local.call_api(pause)):
+    removal = {"action": "remove-node", "cluster": cluster.id, "node": "n2"}
+    with after_next_write(local, lambda: local.call_api(removal)):
         local.deliver(claim)
     assert cluster.world.holder() == "n1"
 
@@ -133,9 +133,9 @@ def test_stalled_invocation_does_not_call_ec2_close_to_the_move_deadline(
     The move starts from an operator's request, because that function has enough time left for the
     call. Only the deadline of the move can prevent it.
     """
-    local.call_api({"action": "pause", "cluster": cluster.id, "minutes": 5})
     local.deliver(cluster.stands_by("n1", cause="release"))
-    local.deliver(cluster.keeps_claiming("n2", lost=()))
+    # Store the claim without a decision, so that the API function makes the grant.
+    local.run_and_crash(after=1, what=lambda: local.deliver(cluster.keeps_claiming("n2", lost=())))
     stalls = [4.0]
 
     def stall_after_the_grant(**_: Any) -> None:
@@ -143,7 +143,7 @@ def test_stalled_invocation_does_not_call_ec2_close_to_the_move_deadline(
             local.wait(stalls.pop())
 
     with client_hook(local, "after-call.dynamodb.UpdateItem", stall_after_the_grant):
-        local.call_api({"action": "resume", "cluster": cluster.id})
+        local.request_failover(cluster)
     assert not stalls
     assert cluster.world.holder() == "n1"
 

@@ -75,7 +75,7 @@ class FakeProvider:
 
 def move(ec2: FakeProvider, address: Address, now_ms: int, node: Node = NODE) -> str:
     with_deadline = replace(address, deadline_ms=now_ms + 10_000)
-    state = ClusterState("web", 1, {NODE.instance_id: node}, {"eip": with_deadline}, 0)
+    state = ClusterState("web", 1, {NODE.instance_id: node}, {"eip": with_deadline})
     result = Mover({ELASTIC_IP: ec2}, Policy(), lambda: now_ms).move(
         state, with_deadline, check_first=False
     )

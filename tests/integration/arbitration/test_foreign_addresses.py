@@ -71,10 +71,9 @@ def test_new_address_that_two_nodes_claim_stays_on_the_node_that_has_it(
 ) -> None:
     cluster.world.associate("n2")
     local.deliver(cluster.stands_by("n1"))
-    local.call_api({"action": "pause", "cluster": cluster.id, "minutes": 1})
-    local.deliver(cluster.claims("n1", lost=("n2",)))
+    # Store the first claim without a decision, so that the rules see both claims together.
+    local.run_and_crash(after=1, what=lambda: local.deliver(cluster.claims("n1", lost=("n2",))))
     local.deliver(cluster.claims("n2"))
-    local.call_api({"action": "resume", "cluster": cluster.id})
     assert (cluster.holder, len(cluster.moves())) == ("n2", 1)
 
 

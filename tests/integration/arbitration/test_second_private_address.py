@@ -63,12 +63,6 @@ def test_reconciler_moves_the_elastic_ip_back_from_the_primary_private_ip(
         f"R031: {second_ip_cluster.public_ip} is being moved back to n1: "
         f"EC2 showed it on {n1.private_ips[0]} instead of {n1.private_ips[1]}"
     )
-    local.call_api({"action": "pause", "cluster": second_ip_cluster.id, "minutes": 60})
-    second_ip_cluster.world.associate("n1")
-    local_reconciler.run_once()
-    assert associated_private_ip(aws, second_ip_cluster) == n1.private_ips[0], (
-        "no repair during a pause"
-    )
 
 
 @pytest.fixture

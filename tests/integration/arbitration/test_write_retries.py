@@ -43,25 +43,6 @@ def history_messages(cluster: Cluster, kind: str = "update") -> list[str]:
 
 
 class TestOneLostResponse:
-    def test_pause_and_resume_succeed(
-        self, cluster: Cluster, local: LocalArbiter, drop_responses: Callable[..., None]
-    ) -> None:
-        local.settle_on_n1(cluster)
-        drop_responses()
-        response = local.call_api(
-            {"action": "pause", "cluster": cluster.id, "minutes": 60, **AUTHOR}
-        )
-        assert response["outcome"] == "paused"
-        assert cluster.snapshot.paused_until_ms == response["until_ms"]
-        drop_responses()
-        response = local.call_api({"action": "resume", "cluster": cluster.id, **AUTHOR})
-        assert response["outcome"] == "resumed"
-        assert cluster.snapshot.paused_until_ms == 0
-        paused, resumed = history_messages(cluster)
-        assert paused.startswith("pause: ")
-        assert paused.endswith(" (by alice: “kernel update”)")
-        assert resumed.startswith("resume: ")
-
     def test_failover_request_is_accepted(
         self, cluster: Cluster, local: LocalArbiter, drop_responses: Callable[..., None]
     ) -> None:
@@ -112,21 +93,21 @@ class TestOneLostResponse:
 
 
 class TestAllAttemptsFail:
-    def test_pause_has_an_unknown_outcome(
+    def test_node_removal_has_an_unknown_outcome(
         self, cluster: Cluster, local: LocalArbiter, drop_responses: Callable[..., None]
     ) -> None:
         local.settle_on_n1(cluster)
         drop_responses(times=CLIENT_ATTEMPTS)
         response = local.call_api(
-            {"action": "pause", "cluster": cluster.id, "minutes": 60, **AUTHOR}
+            {"action": "remove-node", "cluster": cluster.id, "node": "n2", **AUTHOR}
         )
         assert response["outcome"] == "unknown"
-        assert "pause may or may not have succeeded" in response["message"]
-        # The pause was committed, and a later invocation writes its history entry.
-        assert cluster.snapshot.paused_until_ms > local.now_ms
+        assert "remove-node may or may not have succeeded" in response["message"]
+        # The removal was committed, and a later invocation writes its history entry.
+        assert cluster.instance("n2") not in cluster.snapshot.nodes
         local.deliver(cluster.runs("n1"), after_seconds=10)
-        (paused,) = history_messages(cluster)
-        assert paused.endswith(" (by alice: “kernel update”)")
+        (removed,) = history_messages(cluster)
+        assert removed.endswith(" (by alice: “kernel update”)")
         assert cluster.snapshot.outbox == ()
 
     def test_failover_request_has_an_unknown_outcome_until_it_is_repeated(
@@ -145,17 +126,18 @@ class TestAllAttemptsFail:
         (accepted,) = history_messages(cluster)
         assert accepted.endswith(" (by alice: “kernel update”)")
 
-    def test_resume_succeeds_when_only_the_later_writes_fail(
+    def test_failover_request_is_accepted_when_only_the_later_writes_fail(
         self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
-        local.call_api({"action": "pause", "cluster": cluster.id, "minutes": 5})
-        local.deliver(local.time_out_n1(cluster))
+        # Store a claim without a decision, so that the API function tries to make the grant.
+        claim = local.time_out_n1(cluster)
+        local.run_and_crash(after=1, what=lambda: local.deliver(claim))
         fault_filter: dict[str, Any] = {"service": "dynamodb", "principal": "local"}
         fault_filter["operation"] = "UpdateItem"
         aws.faults.set("slow", **fault_filter, seconds=0, times=1)
         aws.faults.set("throttle", **fault_filter)
-        assert local.call_api({"action": "resume", "cluster": cluster.id})["outcome"] == "resumed"
+        assert local.request_failover(cluster)["outcome"] == "accepted"
         assert "will retry on the next report" in str(local.telemetry)
         aws.faults.clear()
         local.deliver(cluster.claims("n2", for_ms=4_000), after_seconds=1)
@@ -204,11 +186,13 @@ def test_two_commands_in_the_same_millisecond_keep_their_order_in_the_history(
     local.settle_on_n1(cluster)
     local.wait(-0.1)  # `call_api` advances the clock by the same amount.
     times_ms = []
-    for action in ("pause", "resume"):
-        request = {"action": action, "cluster": cluster.id}
-        local.call_api(request | ({"minutes": 1} if action == "pause" else {}))
+    for request in (
+        {"action": "failover", "target": "n2", "wait_seconds": 0},
+        {"action": "cancel"},
+    ):
+        local.call_api({**request, "cluster": cluster.id})
         times_ms.append(local.now_ms)
         local.wait(-0.1)
     assert len(set(times_ms)) == 1
     entries = local.query("history", cluster)["entries"]
-    assert [entry["rule"] for entry in entries] == ["resume", "pause", "R050"]
+    assert [entry["rule"] for entry in entries] == ["cancel", "failover", "R050"]

@@ -150,19 +150,19 @@ class TestQueries:
         assert (result.status, failed) == (1, ["setup"])
 
     def test_doctor_omits_resolved_problems(self, run: Run, web: Cluster) -> None:
-        web.call_api("pause", minutes=5)
+        web.call_api("failover", target="n2")
         web.aws.invoke("Reconciler", {})
-        assert "is paused" in run("doctor", web.id).out
-        web.call_api("resume")
-        assert "is paused" not in run("doctor", web.id).out
+        assert "is being moved" in run("doctor", web.id).out
+        web.call_api("cancel")
+        assert "is being moved" not in run("doctor", web.id).out
 
     def test_doctor_exits_with_1_when_a_check_fails(self, run: Run, web: Cluster) -> None:
-        before_pause = run("doctor", web.id)
-        assert before_pause.status == 0, before_pause.out
-        web.call_api("pause", minutes=5)
-        paused = run("doctor", web.id)
-        assert paused.out.startswith(f"{web.id}: automatic failover is paused until ")
-        assert paused.status == 1
+        before = run("doctor", web.id)
+        assert before.status == 0, before.out
+        web.send(web.stands_by("n2", could_run=False, next_node="", reason="a ban"))
+        after = run("doctor", web.id)
+        assert after.out.startswith(f"{web.id} is at risk: n2 cannot take over.")
+        assert after.status == 1
 
     def test_history_reads_as_many_pages_as_needed(
         self, run: Run, cluster: Cluster, monkeypatch: pytest.MonkeyPatch
@@ -309,19 +309,6 @@ class TestActions:
         assert result.status == 3
         assert result.err.startswith("eip-arbiter: refused: n1 already has")
 
-    def test_pause_warns_about_planned_moves_in_its_help_and_prompt(
-        self, run: Run, web: Cluster, shell: pytest.MonkeyPatch
-    ) -> None:
-        texts = [" ".join(run("pause", "--help").out.split())]
-        shell.setattr("sys.stdin.isatty", lambda: True, raising=False)
-        shell.setattr("click.confirm", lambda prompt, **_: texts.append(prompt))
-        assert run("pause", web.id).status == 7
-        assert not web.snapshot.paused_until_ms
-        assert run("pause", web.id, "--yes").status == 0
-        assert ["blocks planned moves" in text and "silence" in text for text in texts] == [
-            True
-        ] * 2
-
     def test_silence_of_a_healthy_cluster_lasts_for_the_given_duration(
         self, run: Run, web: Cluster
     ) -> None:
@@ -331,12 +318,6 @@ class TestActions:
         assert run("silence", web.id, "--for", "91d").status == 3
         assert run("silence", web.id, "--for", "2h", "--end").status == 3
 
-    def test_pause_takes_its_duration_like_silence(self, run: Run, web: Cluster) -> None:
-        assert run("pause", web.id, "--for", "2").status == 2
-        assert run("pause", web.id, "--for", "8d").status == 3
-        assert run("pause", web.id, "--for", "2h").status == 0
-        assert web.snapshot.paused_until_ms / 1000 - time.time() == pytest.approx(7200, abs=120)
-
     def test_zone_can_be_given_by_its_id(self, run: Run, web: Cluster) -> None:
         web.local.fleet.save_cluster_ids(frozenset({web.id}))
         name = web.call_api("status")["nodes"][0]["zone"]
@@ -345,24 +326,21 @@ class TestActions:
         assert web.id in run("list", "--zone", zone_id).out
         assert run("list", "--zone", "use1-az9").status == 2
 
-    def test_pause_until_replaces_only_the_default_duration(self, run: Run, web: Cluster) -> None:
+    def test_silence_until_replaces_only_the_default_duration(self, run: Run, web: Cluster) -> None:
         until = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 600))
-        assert run("pause", web.id, "--until", until, "--for", "1h").status == 3
-        assert run("pause", web.id, "--until", until).status == 0
+        assert run("silence", web.id, "--until", until, "--for", "1h").status == 3
+        assert run("silence", web.id, "--until", until).status == 0
 
-    def test_pause_runs_immediately_but_resume_and_remove_node_need_confirmation(
-        self, run: Run, web: Cluster
-    ) -> None:
-        assert "paused for 60 min" in run("pause", web.id, "-m", "kernel update").out
-        assert run("resume", web.id).status == 2
-        assert "fails over automatically again" in run("resume", web.id, "--yes").out
+    def test_remove_node_needs_confirmation(self, run: Run, web: Cluster) -> None:
         assert run("remove-node", web.id, "n2").status == 2, "a reporting node needs confirmation"
         assert run("remove-node", web.id, "n2", "--yes", "--json").response["outcome"] == "removed"
 
 
 class TestErrors:
     @pytest.mark.parametrize("service", ["lambda", "dynamodb"])
-    @pytest.mark.parametrize("command", ["list", "pause web", "failover web --to n2 --force --yes"])
+    @pytest.mark.parametrize(
+        "command", ["list", "silence web", "failover web --to n2 --force --yes"]
+    )
     def test_aws_outage_exits_with_5_and_names_break_glass(
         self, run: Run, aws: AwsEmulator, service: str, command: str
     ) -> None:
@@ -375,7 +353,7 @@ class TestErrors:
         self, run: Run, aws: AwsEmulator, web: Cluster
     ) -> None:
         aws.faults.set("error", service="dynamodb", operation="UpdateItem")
-        result = run("pause", web.id)
+        result = run("silence", web.id)
         assert (result.status, "break-glass" in result.err) == (4, True), result
 
     def test_missing_credentials_error_explains_how_to_provide_them(

@@ -64,7 +64,7 @@ def test_error_names_the_command_for_the_source_profile(
     run: Run, capsys: pytest.CaptureFixture[str], prefix: str, source: str, command: str
 ) -> None:
     profile = prefix + source
-    result = run("pause", "web", "--profile", profile)
+    result = run("silence", "web", "--profile", profile)
     assert result.status == ExitCode.UNREACHABLE
     assert run_acceptance(["--clean-up", "--profile", profile]) == 2
     for message in (result.err, capsys.readouterr().err):
@@ -93,7 +93,7 @@ def test_expiry_during_a_command_is_not_reported_as_an_unknown_outcome(tmp_path:
     control_plane.send("list")
     file.unlink()
     with pytest.raises(CommandError, match="Cannot get AWS credentials") as error:
-        control_plane.send("pause", cluster="web", minutes=1)
+        control_plane.send("silence", cluster="web", minutes=1)
     assert error.value.exit_code == ExitCode.UNREACHABLE
 
 

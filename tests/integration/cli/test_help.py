@@ -16,10 +16,8 @@ VERBS = {
     "Check",
     "List",
     "Move",
-    "Pause",
     "Print",
     "Remove",
-    "Resume",
     "Show",
     "Suppress",
 }

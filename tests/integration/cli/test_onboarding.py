@@ -653,7 +653,6 @@ def test_leave_removes_the_cluster_resolves_its_alerts_and_allows_rejoining(
         local_reconciler.run_once(120)
     opened, table_id = list(local_reconciler.notifier.records), web.snapshot.table_id
     assert set(local_reconciler.notifier.kinds) == {PROBLEM_OPENED}
-    web.call_api("pause", minutes=60)
     assert web.id in run("list").out
     assert web.id in list_clusters_for_stack_removal(web.aws)
     assert run("leave", web.id, "--yes", "-m", "why not").status == ExitCode.OK
@@ -677,7 +676,7 @@ def test_leave_removes_the_cluster_resolves_its_alerts_and_allows_rejoining(
     )
     assert run(*join_args(web)).status == ExitCode.OK
     web.local.deliver(web.runs("n1", pending_claims=("eip",)))
-    assert (web.holder, web.address.term, web.snapshot.paused_until_ms) == ("n1", 1, 0)
+    assert (web.holder, web.address.term) == ("n1", 1)
     assert web.snapshot.table_id != table_id, "the terms restart, so the table ID must change"
     assert [m for m in web.moves(since) if m.from_interface != m.to_interface] == []
 

@@ -94,11 +94,11 @@ def test_api_function_accepts_requests_of_buttons(
         outcomes[request["action"]] = aws.functions.invoke(api_arn, payload.encode()).result[
             "outcome"
         ]
-    assert outcomes == {"silence": "ok", "pause": "paused", "switchover": "accepted"}
+    assert outcomes == {"silence": "ok", "switchover": "accepted"}
     offered_actions = re.findall(
         r'"action&quot;: &quot;(\w+)', invoke_widget(steady_cluster).replace("{&quot;", '"')
     )
-    assert {"cancel", "resume"} <= set(offered_actions)
+    assert "cancel" in offered_actions
 
 
 def test_switchover_button_is_shown_only_for_eligible_node(

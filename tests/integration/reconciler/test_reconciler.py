@@ -308,7 +308,7 @@ def test_fleet_store_returns_saved_checks_silences_and_cluster_ids(
     local_reconciler: LocalReconciler,
 ) -> None:
     findings = Ec2Findings(3, "c", dry_run_errors={"i-0aaaaaaaaaaaaaaa1": "d"})
-    problem = Problem("web", "eip", "down", "critical", "“a”", remediation={"action": "resume"})
+    problem = Problem("web", "eip", "down", "critical", "“a”", remediation={"action": "doctor"})
     result = CheckResult(
         {"eip": findings}, ("b",), {problem.key: AlertState(problem, 1, "critical", 2, 3)}
     )

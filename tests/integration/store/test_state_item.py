@@ -27,7 +27,6 @@ def test_item_of_an_older_release_is_decoded() -> None:
     assert (vip.private_ip_index, vip.require_address, vip.throttled) == (None, True, True)
     assert vip.request == FailoverRequest("ops-1", "i-1", force=False, issued_at_ms=24, until_ms=25)
     assert state.nodes["i-2"].ec2_event == InstanceStateEvent("stopped", 52, 53)
-    assert (state.paused_by, state.replaced_pause) == ("alice", "bob")
 
 
 def test_item_is_encoded_as_before() -> None:
@@ -42,7 +41,7 @@ def test_item_is_encoded_as_before() -> None:
 
 def test_history_entry_keeps_its_rule_and_every_fact_when_it_is_stored() -> None:
     facts = HistoryFacts(
-        "n2", "n1", "n3", "ops-2", "ops-1", RequestOutcome.REPLACED, "alice", 5,
+        "n2", "n1", "n3", "ops-2", "ops-1", RequestOutcome.REPLACED, "alice",
         TagChange.ADDED, "why"
     )  # fmt: skip
     entry = HistoryEntry(

@@ -36,7 +36,7 @@ from tests.simulation.product import (
 )
 from tests.support import builders
 from tests.support.builders import build_refusal
-from tests.support.writes import write_address, write_pause
+from tests.support.writes import write_address, write_members
 
 
 def test_unknown_cluster_has_no_state(subject: Subject, cluster_id: str) -> None:
@@ -242,33 +242,15 @@ def test_newest_instance_state_event_is_kept(subject: Subject, cluster_id: str) 
     assert cluster_id
 
 
-def test_pause_conflicts_with_another_commit_and_survives_later_writes(
+def test_membership_write_conflicts_with_another_commit_and_survives_later_writes(
     subject: Subject, cluster_id: str, stored_state: ClusterState
 ) -> None:
-    paused = write_pause(subject.store, stored_state, NOW + 60_000)
-    assert isinstance(paused, Committed)
-    assert isinstance(write_pause(subject.store, stored_state, 0), Conflict)
-    write_address(subject.store, paused.state, build_grant(paused.state))
+    verified = write_members(subject.store, stored_state, builders.N1)
+    assert isinstance(verified, Committed)
+    assert isinstance(write_members(subject.store, stored_state), Conflict)
+    write_address(subject.store, verified.state, build_grant(verified.state))
     subject.store.record_report(report(cluster_id, seq=9), NOW)
-    assert read(subject, cluster_id).paused_until_ms == NOW + 60_000
-
-
-def test_pause_details_are_replaced_and_cleared_with_the_pause(
-    subject: Subject, cluster_id: str, stored_state: ClusterState
-) -> None:
-    def pause_details() -> tuple[str, str]:
-        state = read(subject, cluster_id)
-        return state.paused_by, state.replaced_pause
-
-    subject.store.write(
-        stored_state, stored_state.with_pause(NOW + 1, "by alice: kernel", "until noon")
-    )
-    assert pause_details() == ("by alice: kernel", "until noon")
-    paused = read(subject, cluster_id)
-    subject.store.write(paused, paused.with_pause(NOW + 2, "by bob"))
-    assert pause_details() == ("by bob", "")
-    write_pause(subject.store, read(subject, cluster_id), 0)
-    assert pause_details() == ("", "")
+    assert read(subject, cluster_id).membership.members == (builders.N1,)
 
 
 def test_status_for_nodes_shows_the_grant_request_replies_and_reports(
@@ -382,10 +364,10 @@ def test_write_keeps_changes_that_did_not_raise_the_version(
     meanwhile = read(subject, cluster_id)
     assert meanwhile.nodes[builders.N1].ec2_event is not None
 
-    outcome = subject.store.write(before, before.with_pause(NOW), entry=build_history_entry(before))
+    outcome = write_members(subject.store, before, builders.N1, entry=build_history_entry(before))
 
     expected = replace(meanwhile, version=before.version + 1, outbox=(build_history_entry(before),))
-    assert outcome == Committed(expected.with_pause(NOW))
+    assert outcome == Committed(replace(expected, membership=Membership(members=(builders.N1,))))
 
 
 def test_write_removes_only_the_flushed_outbox_entries(
@@ -426,9 +408,7 @@ def test_cleared_cluster_keeps_its_version_and_gets_a_new_table_id(
     subject: Subject, cluster_id: str, stored_state: ClusterState
 ) -> None:
     members = Membership(members=(builders.N1,))
-    subject.store.write(
-        stored_state, replace(stored_state.with_pause(NOW, "by bob"), membership=members)
-    )
+    subject.store.write(stored_state, replace(stored_state, membership=members))
     before = read(subject, cluster_id)
     subject.store.record_report(report(cluster_id, seq=2, lost=("n2",)), NOW)
     node = builders.node(1, None)

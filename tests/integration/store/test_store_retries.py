@@ -20,7 +20,7 @@ from tests.integration.store.both_stores import (
 )
 from tests.simulation.product import ClusterState, Committed, Conflict, Phase, StaleReport
 from tests.support import builders
-from tests.support.writes import remove_nodes, write_address, write_pause
+from tests.support.writes import remove_nodes, write_address, write_members
 
 
 def commit_grant(subject: Subject, state: ClusterState) -> Committed:
@@ -35,16 +35,19 @@ def test_entry_stays_in_the_outbox_from_its_commit_until_it_is_flushed(
 ) -> None:
     moving = commit_grant(subject, stored_state)
     assert moving.state.outbox == (build_history_entry(stored_state),)
-    paused = write_pause(
-        subject.store, moving.state, NOW + 9, build_history_entry(moving.state, kind="update")
+    verified = write_members(
+        subject.store,
+        moving.state,
+        builders.N1,
+        entry=build_history_entry(moving.state, kind="update"),
     )
-    assert isinstance(paused, Committed)
+    assert isinstance(verified, Committed)
     both = (build_history_entry(stored_state), build_history_entry(moving.state, kind="update"))
-    assert paused.state.outbox == both
+    assert verified.state.outbox == both
     subject.store.record_report(report(cluster_id, seq=2), NOW)
     assert read(subject, cluster_id).outbox == both
     address = replace(build_grant(stored_state), phase=Phase.SETTLED)
-    settled = subject.store.confirm_move(paused.state, address, [stored_state.version + 1])
+    settled = subject.store.confirm_move(verified.state, address, [stored_state.version + 1])
     assert isinstance(settled, Committed)
     assert settled.state.outbox == both[1:]
     subject.store.remove_from_outbox(cluster_id, [entry.version for entry in both])
@@ -58,7 +61,7 @@ def test_entry_stays_in_the_outbox_from_its_commit_until_it_is_flushed(
 def test_conflicting_write_adds_no_outbox_entry(
     subject: Subject, cluster_id: str, stored_state: ClusterState
 ) -> None:
-    write_pause(subject.store, stored_state, NOW)
+    write_members(subject.store, stored_state, builders.N1)
     for write in build_writes(subject, stored_state, with_entry=True).values():
         assert write() == Conflict()
     assert read(subject, cluster_id).outbox == ()
@@ -77,14 +80,14 @@ def build_writes(
             list_report_versions(stored_state),
             entry,
         ),
-        "pause": lambda: write_pause(subject.store, stored_state, NOW + 60_000, entry),
-        "resume": lambda: write_pause(subject.store, stored_state, 0, entry),
+        "members": lambda: write_members(subject.store, stored_state, builders.N1, entry=entry),
+        "no change": lambda: subject.store.write(stored_state, stored_state, entry=entry),
         "forget": lambda: remove_nodes(subject.store, stored_state, (builders.N2,), entry),
     }
 
 
 @pytest.mark.parametrize("with_entry", [True, False], ids=["with entry", "without entry"])
-@pytest.mark.parametrize("name", ["commit", "pause", "resume", "forget"])
+@pytest.mark.parametrize("name", ["commit", "members", "no change", "forget"])
 class TestClientRetry:
     """The client retries a write whose response was lost, although the write had succeeded."""
 
@@ -134,7 +137,7 @@ class TestClientRetry:
             address = replace(build_grant(state), term=7)
             after = write_address(subject.store, state, address)
             assert isinstance(after, Committed)
-            write_pause(subject.store, after.state, NOW + 77)
+            write_members(subject.store, after.state, builders.N2)
 
         outcome = subject.run_with_retry(
             build_writes(subject, stored_state, with_entry=with_entry)[name], write_concurrently
@@ -149,16 +152,16 @@ class TestClientRetry:
 def test_retry_does_not_mistake_another_write_for_its_own(
     subject: Subject, stored_state: ClusterState
 ) -> None:
-    other = write_pause(
+    other = write_members(
         subject.store,
         stored_state,
-        NOW + 60_000,
-        build_history_entry(stored_state, rule="pause", message="by bob"),
+        builders.N1,
+        entry=build_history_entry(stored_state, message="by bob"),
     )
     assert isinstance(other, Committed)
-    own_entry = build_history_entry(stored_state, rule="pause", message="by alice")
+    own_entry = build_history_entry(stored_state, message="by alice")
     outcome = subject.run_with_retry(
-        lambda: write_pause(subject.store, stored_state, NOW + 60_000, own_entry), do_nothing
+        lambda: write_members(subject.store, stored_state, builders.N1, entry=own_entry), do_nothing
     )
     assert outcome == Conflict()
 

@@ -359,12 +359,6 @@ def inject_interface_refused(context: FaultContext) -> Undo | None:
     return lambda: refused.subtract([interface])
 
 
-def inject_pause(context: FaultContext) -> Undo | None:
-    """Pause the cluster until the fault ends. A second operator may request a shorter pause."""
-    context.world.operator_pause(context.cluster, again=context.fault.amount > 0.6)
-    return lambda: context.world.operator_resume(context.cluster)
-
-
 def inject_stale_cancel(context: FaultContext) -> Undo | None:
     """Cancel a failover request that is no longer pending."""
     context.world.operator_stale_cancel(context.cluster)

@@ -43,7 +43,7 @@ Kinds = Mapping[str, tuple[tuple[float, float], basic_faults.Injector]]
 """For each kind of fault, the minimum and maximum duration in seconds, and the injector."""
 
 NO_OUTPUT_MODES = ("hangs", "fails")
-OUTAGES = ("ec2_outage", "function_outage", "dynamodb_outage", "pause")
+OUTAGES = ("ec2_outage", "function_outage", "dynamodb_outage")
 AWS_FAULTS_DURING_MERGE = (
     *["aws_unreachable"] * 4, "aws_unreachable_for_all", "dynamodb_outage", "function_outage",
     "ec2_outage",
@@ -102,7 +102,6 @@ KINDS: dict[str, tuple[float, tuple[float, float], basic_faults.Injector]] = {
     "isolated_restart": (2, (40.0, 80.0), basic_faults.inject_isolated_restart),
     "interface_refused": (3, (10.0, 90.0), basic_faults.inject_interface_refused),
     "delayed_claim": (2, (30.0, 60.0), basic_faults.inject_delayed_claim),
-    "pause": (3, (5.0, 60.0), basic_faults.inject_pause),
     "stale_cancel": (1, (0.0, 0.0), basic_faults.inject_stale_cancel),
     "drift": (2, (0.0, 0.0), basic_faults.inject_drift),
     "event_loss": (3, (5.0, 40.0), basic_faults.make_error_injector("event_loss", 0.1, 0.6)),
@@ -251,7 +250,7 @@ PERSISTENT = (
     *["partition"] * 5, *["interface_refused", "failover_request", "holder_dies", "standby"] * 2,
     "crash", "stop_stack", "kill_corosync", "kill_pacemaker", "freeze", "restart_agent",
     "partition_one_way", "aws_unreachable", "aws_unreachable_for_all", "switchover",
-    "crm_mon", "crm_resource", "corosync_tools", "red", "reboot", "pause",
+    "crm_mon", "crm_resource", "corosync_tools", "red", "reboot",
 )  # fmt: skip
 """The choices for runs with persistent faults. Repeated entries are more likely."""
 
@@ -350,7 +349,7 @@ def schedule_merge(rng: random.Random, nodes: int, *, begin: float) -> list[Faul
 def schedule_outage(
     rng: random.Random, nodes: int, kind: str, *, begin: float, seconds: float
 ) -> list[Fault]:
-    """Return a long AWS outage or pause, and a power loss of the holder in its first half."""
+    """Return a long AWS outage, and a power loss of the holder in its first half."""
 
     def make_fault(name: str, at: float, length: float) -> Fault:
         return Fault(name, at, length, 0, rng.randrange(nodes), rng.random())

@@ -46,7 +46,6 @@ def is_eligible(observer: Observer, node: Node, resource: str) -> bool:
         and not configuration.forbids(resource, node.name)
         and (not configuration.requires_quorum or pacemaker.quorate(partition))
         and not ec2.refused[node.interface_id]
-        and not observer.is_paused(observer.get_cluster(node))
     )
 
 
@@ -77,24 +76,6 @@ class DowntimeChecker:
         observer, limit = self._observer, Limit.SERVICE_DURING_FAULTS.seconds
         since = max(self._since, observer.faults[-1].at)
         return ["missed"] if observer.now - since > limit else []
-
-
-def check_paused_start_fails_fast(observer: Observer, node: Node, resource: str) -> str | None:
-    """Check that a start that is blocked by a pause fails without waiting for its timeout."""
-    started_at = observer.starts[node.instance_id, resource]
-    since = max(started_at, observer.paused_from.get(node.cluster_id, observer.now))
-    is_holder = queries.get_address(observer, node.cluster_id, resource).holder == node.instance_id
-    if not observer.world.setup.persistent or is_holder:
-        return None
-    is_reachable = (
-        liveness.can_reach_arbiter(node)
-        and observer.disturbed_at.get(node.instance_id, 0.0) < since
-    )
-    if observer.now - since <= Limit.PAUSED_START.seconds:
-        return None
-    if observer.allowances.allows(Allowance.NODE_UNREACHABLE, not is_reachable):
-        return None
-    return f"{node.key} waited {observer.now - since:.0f} s for {resource} in a paused cluster"
 
 
 def run_final_failover(observer: Observer) -> None:

@@ -319,10 +319,7 @@ class LostIpChecker:
         self._sampled_at[cluster.cluster_id, resource] = observer.now
         is_settled = address.phase is Phase.SETTLED and holder is not None
         must_stop = is_settled and cluster.pacemaker.configuration.manages(resource)
-        suspension = Allowance.PAUSED if observer.is_paused(cluster) else None
-        suspension = (
-            Allowance.AWS_FAULT if observer.world.error_rates.has_active_fault else suspension
-        )
+        suspension = Allowance.AWS_FAULT if observer.world.error_rates.has_active_fault else None
         for node in cluster.nodes:
             key = (node.key, resource)
             # The agent cannot stop a resource of another resource agent.

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from eip_contract.report import NodeReport
 
-from tests.simulation.invariants import availability, liveness, queries, safety, service
+from tests.simulation.invariants import liveness, queries, safety, service
 from tests.simulation.invariants.observer import NEVER, Observer
 from tests.simulation.model import public_ips
 from tools.lab.limits import Allowance
@@ -63,7 +63,6 @@ class NodeObserver(Observer):
         if action == "start" and code:
             self.report_checker.failed_at[node.instance_id, resource] = self.now
         if action == "start" and code == 1 and not self.is_unverified(node):
-            self.check(availability.check_paused_start_fails_fast, node, resource)
             self.check(service.check_dead_holder_is_replaced, node, resource)
             self.check(service.check_start_succeeds_with_ip, node, resource)
         if action == "start" and public_ips.is_reconnecting_after_move(node):

@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any
 from eip_contract.report import NodeReport
 
 from tests.simulation.invariants import bounds
-from tests.simulation.model.clock import EPOCH_SECONDS
 from tests.simulation.model.ec2 import AssociationChange
 from tests.simulation.product import Address
 from tools.lab.limits import Allowance, AllowanceLedger
@@ -78,8 +77,6 @@ class Observer:
     """The agent's incarnation on each instance that EC2 reported as stopping or terminating."""
 
     canceled_requests: set[str] = field(default_factory=set)
-    paused_from: dict[str, float] = field(default_factory=dict)
-    resumed_at: dict[str, float] = field(default_factory=dict)
     clock_jumps: list[tuple[float, float]] = field(default_factory=list)
     disturbed_at: dict[str, float] = field(default_factory=dict)
     region_disturbed_at: float = NEVER
@@ -164,12 +161,6 @@ class Observer:
     def is_unverified(self, node: Node) -> bool:
         """Return True if the node is tagged for a cluster of which it is not a member."""
         return any(node in cluster.nodes for cluster in self.world.unverified)
-
-    def is_paused(self, cluster: SimulatedCluster) -> bool:
-        """Return True if the stored state is paused, whichever response the operator received."""
-        snapshot = self.world.region.store.read(cluster.cluster_id)
-        now_ms = (self.now + EPOCH_SECONDS) * 1000
-        return snapshot is not None and snapshot.paused_until_ms > now_ms
 
     def clock_error(self, since: float) -> float:
         """Return the arbiter's maximum error, in seconds, in measuring the time since `since`."""

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from tests.simulation.invariants.observer import Observer
     from tests.simulation.model.lambda_runtime import Invocation
 
-SUCCESS_OUTCOMES = ("moved", "accepted", "canceled", "paused", "resumed")
+SUCCESS_OUTCOMES = ("moved", "accepted", "canceled")
 
 
 def check_response_matches_state(
@@ -23,9 +23,8 @@ def check_response_matches_state(
 ) -> str | None:
     """Check that a refusal changed nothing, and that a success is recorded with its author."""
     action = payload["action"]
-    changed = [write for write in invocation.writes if write in ("address", "pause")]
     outcome = response.get("outcome") if isinstance(response, dict) else ""
-    if outcome == "refused" and changed:
+    if outcome == "refused" and "address" in invocation.writes:
         return f"{action} was refused ({response}), but the state was changed"
     if outcome not in SUCCESS_OUTCOMES:
         return None
@@ -132,21 +131,6 @@ def check_request_author_is_recorded(observer: Observer) -> str | None:
     history = observer.world.region.store.history.values()
     authors = {(entry.facts.request_id, entry.facts.by) for entry in history}
     for request_id in observer.accepted_requests:
-        # The arbiter itself requests the rollback, on behalf of the original request's author.
-        original = request_id.removesuffix("-back")
-        if (original, f"op-{original}") not in authors:
+        if (request_id, f"op-{request_id}") not in authors:
             return f"the history has no author for request {request_id}"
     return None
-
-
-def check_pause_is_not_shortened(
-    observer: Observer, before: ClusterState, until_ms: int
-) -> str | None:
-    """Check that a second pause does not shorten the first. Only `resume` ends a pause early."""
-    now_ms = observer.world.region.clock_ms()
-    is_paused = before.paused_until_ms > now_ms
-    slack_ms = 1000 * observer.allowances.extra_seconds(Allowance.CONCURRENT_PAUSE)
-    if until_ms == 0 or not is_paused or until_ms >= before.paused_until_ms - slack_ms:
-        return None
-    lost_seconds = (before.paused_until_ms - until_ms) // 1000
-    return f"a pause of {before.cluster_id} was shortened by {lost_seconds} s by another pause"

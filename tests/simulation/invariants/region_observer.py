@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import functools
 from typing import TYPE_CHECKING, Any
 
 from eip_contract.report import NodeReport
@@ -63,11 +62,8 @@ class RegionObserver(Observer):
         stopped_target.record_decision(self, old, after)
         if after.request and after.request != old.request:
             self.accepted_requests[after.request.id] = self.now
-            if not after.request.id.endswith("-back"):
-                self.check(
-                    operators.check_target_is_unambiguous, decision_state, after.request.target
-                )
-                self.canceled_requests.update([old.request.id] if old.request else ())
+            self.check(operators.check_target_is_unambiguous, decision_state, after.request.target)
+            self.canceled_requests.update([old.request.id] if old.request else ())
             operators.track_request(self, after.resource, after.request, self.now)
         if after.term == old.term and after.holder == old.holder:
             self.check(safety.check_repaired_route_had_drifted, old, after)
@@ -87,7 +83,6 @@ class RegionObserver(Observer):
         self.check(evidence.check_grant_uses_newest_report, old, after)
         self.check(evidence.check_claim_was_sent_recently, after)
         self.check(bounds.check_no_grant_to_untagged_node, old, after)
-        self.check(safety.check_no_grant_while_paused, before, old, after)
         self.check(evidence.check_grant_has_fresh_claim, after)
         self.check(evidence.check_claim_follows_last_grant, old, after)
         self.check(safety.check_repaired_ip_had_drifted, old, after)
@@ -190,7 +185,7 @@ class RegionObserver(Observer):
         self.alert_counts[kind, cluster_id, resource, int(self.now // MINUTE_SECONDS)] += 1
 
     def on_table_replaced(self) -> None:
-        """Reset the records, because the new table has no reports, terms, requests or pauses."""
+        """Reset the records, because the new table has no reports, terms or requests."""
         self.old_grants.update(self.grants)
         for records in (
             self.grants,
@@ -201,7 +196,6 @@ class RegionObserver(Observer):
             self._completed_overlay_grants,
         ):
             records.clear()
-        self.paused_from.clear()
         self.recent_reports.clear()
         self.region_disturbed_at = self.replaced_at = self.now
 
@@ -215,10 +209,3 @@ class RegionObserver(Observer):
             if problem:
                 self._clusters_with_duplicates.add(cluster_id)
                 self.record_violation(f"addresses_are_unique: {problem}")
-
-    def on_pause_written(self, before: ClusterState, until_ms: int) -> None:
-        """Check and record a write that pauses or resumes a cluster."""
-        check = functools.partial(operators.check_pause_is_not_shortened, self, before, until_ms)
-        for problem in self.allowances.evaluate(lambda: [check()]):
-            self.record_violation(f"pause_is_not_shortened: {problem}")
-            self.paused_from.pop(before.cluster_id, None)

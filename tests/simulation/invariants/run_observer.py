@@ -9,13 +9,11 @@ from eip_contract.report import NodeReport
 
 from tests.simulation.invariants import availability, bounds, liveness, operators, queries, service
 from tests.simulation.invariants.node_observer import NodeObserver
-from tests.simulation.invariants.observer import NEVER
 from tests.simulation.invariants.region_observer import RegionObserver
 from tools.lab.limits import Limit
 
 if TYPE_CHECKING:
     from tests.simulation.invariants.observer import Observer
-    from tests.simulation.world import SimulatedCluster
 
 
 class RunObserver(RegionObserver, NodeObserver):
@@ -36,21 +34,6 @@ class RunObserver(RegionObserver, NodeObserver):
             self.record_violation(
                 f"operator_gets_response: {action} of {request_id} ended with {response!r}"
             )
-
-    def on_pause_response(
-        self, cluster: SimulatedCluster, requested_at: float, response: Any
-    ) -> None:
-        """Record the start of a pause if the response confirms it and it is still in effect."""
-        was_resumed = requested_at <= self.resumed_at.get(cluster.cluster_id, NEVER)
-        paused = isinstance(response, dict) and response.get("outcome") == "paused"
-        is_from_replaced_table = self.world.region.uses_replaced_table
-        if paused and not was_resumed and not is_from_replaced_table and self.is_paused(cluster):
-            self.paused_from[cluster.cluster_id] = self.now
-
-    def on_resume_request(self, cluster: SimulatedCluster) -> None:
-        """Stop treating a cluster as paused as soon as an operator asks to resume it."""
-        self.paused_from.pop(cluster.cluster_id, None)
-        self.resumed_at[cluster.cluster_id] = self.now
 
     def run(self) -> None:
         """Run the faults, wait until all clusters stay healthy, and run the final checks."""

@@ -37,7 +37,6 @@ FAULTS_NOT_AFFECTING_REPORTS = (
     "partition_flapping",
     "failover_request",
     "switchover",
-    "pause",
     "stale_cancel",
     "disable",
     "drift",
@@ -291,16 +290,6 @@ def check_association_has_grant(observer: Observer, ip_change: AssociationChange
     if observer.node(grant.holder).interface_id != ip_change.after.interface_id:
         return f"{address.resource} of term {ip_change.term} went to a node without the grant"
     return None
-
-
-def check_no_grant_while_paused(
-    observer: Observer, before: ClusterState, old: Address, after: Address
-) -> str | None:
-    """Check that the only grants in a paused cluster are those that an operator requested."""
-    since = observer.paused_from.get(before.cluster_id)
-    if since is None or is_requested_move(observer, old, after):
-        return None
-    return f"{after.rule} granted {after.resource} {observer.now - since:.1f} s into a pause"
 
 
 def check_call_meets_deadline(

@@ -127,9 +127,7 @@ def _is_start_disturbed(
         ledger.covers(Allowance.RECENT_FAULT, started_at - last_fault_at)
         or ledger.allows(Allowance.AWS_FAULT, has_aws_fault)
         or ledger.allows(Allowance.NODE_UNREACHABLE, is_unreachable)
-        or ledger.allows(
-            Allowance.PAUSED, address.request or node.cluster_id in observer.paused_from
-        )
+        or ledger.allows(Allowance.REQUEST_PENDING, address.request)
     )
 
 

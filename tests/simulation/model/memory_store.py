@@ -260,9 +260,6 @@ class MemoryStore:
 
 _VERSIONED_FIELDS = (
     "table_id",
-    "paused_until_ms",
-    "paused_by",
-    "replaced_pause",
     "membership",
     "tombstones",
 )

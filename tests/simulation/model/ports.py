@@ -27,7 +27,7 @@ from tests.simulation.product import (
     Node,
     Phase,
     ReportVersion,
-    classify_write,
+    is_decision_write,
 )
 
 if TYPE_CHECKING:
@@ -163,7 +163,7 @@ class Ports(SimulatedClient):
     ) -> Committed | Conflict:
         """Forward the write, and check the invariants if it commits a decision about an address."""
         region = self._region
-        if classify_write(before, after, entry) != "decision":
+        if not is_decision_write(before, after):
             return self._call_dynamodb(lambda: region.store.write(before, after, read_set, entry))
         # Compare by identity, because a decision may write an address without changing it.
         written = [a for r, a in after.addresses.items() if a is not before.addresses[r]]

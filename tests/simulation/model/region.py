@@ -202,7 +202,6 @@ class Region:
     def _create_table(self) -> ObservedStore:
         store = ObservedStore()
         store.on_registration = self.observer.on_registration
-        store.on_pause = self.observer.on_pause_written
         return store
 
     @property

@@ -31,7 +31,7 @@ from tests.simulation.product import (
     ReportVersion,
     TaggedAddresses,
     TagScan,
-    classify_write,
+    is_decision_write,
 )
 
 if TYPE_CHECKING:
@@ -49,7 +49,6 @@ class ObservedStore(MemoryStore):
     """Records the writes of each invocation, including those whose response is lost."""
 
     on_registration: Callable[[str], None] | None = None
-    on_pause: Callable[[ClusterState, int], None] | None = None
 
     def write(
         self,
@@ -58,15 +57,11 @@ class ObservedStore(MemoryStore):
         read_set: Collection[ReportVersion] = (),
         entry: HistoryEntry | None = None,
     ) -> Committed | Conflict:
-        """Write as the memory store does, and note committed decisions and pauses."""
-        purpose, stored = classify_write(before, after, entry), self.read(before.cluster_id)
+        """Write as the memory store does, and note committed decisions."""
         outcome = super().write(before, after, read_set, entry)
-        if purpose == "decision":
-            return self._record_write("address", outcome)
-        if purpose == "pause":
-            self._record_write("pause", outcome)
-            if isinstance(outcome, Committed) and stored and self.on_pause:
-                self.on_pause(stored, after.paused_until_ms)
+        invocation = current_invocation()
+        if invocation and isinstance(outcome, Committed) and is_decision_write(before, after):
+            invocation.writes += ("address",)
         return outcome
 
     def register(self, cluster_id: str, node: Node, addresses: tuple[Address, ...]) -> str | None:
@@ -81,13 +76,6 @@ class ObservedStore(MemoryStore):
         super().append_history(entry)
         if invocation := current_invocation():
             invocation.writes += (f"history {entry.prefixed_message}",)
-
-    @staticmethod
-    def _record_write(kind: str, outcome: Committed | Conflict) -> Committed | Conflict:
-        invocation = current_invocation()
-        if invocation and isinstance(outcome, Committed):
-            invocation.writes += (kind,)
-        return outcome
 
 
 class CountedEc2(ElasticIpPort):

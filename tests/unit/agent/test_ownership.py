@@ -141,7 +141,7 @@ def test_start_is_refused_if_a_reachable_holder_runs_the_resource() -> None:
     [
         (Reply("split", 1, 9), "refused", "split-brain"),
         (Reply("place", 1, 9), "refused", "network interface"),
-        (Reply("paused", 2, 0), "refused", "paused"),
+        (Reply("ec2", 2, 0), "refused", "EC2 refuses"),
         (Reply("asked", 1, 9), "waiting", "a few more seconds to report"),
         pytest.param(Reply("split", 1, 8), "waiting", "is on n2", id="to an earlier start"),
         pytest.param(Reply("early", 1, 9), "waiting", "is on n2", id="without the grant"),

@@ -191,7 +191,6 @@ def test_switchover_button_has_request_and_prompt_for_current_state() -> None:
     assert list(buttons) == [
         "Refresh",
         "Silence for 2 hours",
-        "Pause for 1 hour",
         "Switch over to n1",
     ]
     switchover, prompt = buttons["Switch over to n1"]
@@ -211,22 +210,13 @@ def test_switchover_button_has_request_and_prompt_for_current_state() -> None:
     )
 
 
-def test_failover_request_and_pause_are_shown_with_buttons_to_end_them() -> None:
-    chat, wiki = PAGES["chat"], PAGES["wiki"]
+def test_failover_request_is_shown_with_a_button_to_cancel_it() -> None:
+    chat = PAGES["chat"]
     assert (
         "chat: the service is being moved to n2 at an operator's request. Started 9 s ago."
         in text(chat)
     )
     assert actions(chat)["Cancel the move"][0]["action"] == "cancel"
-    assert "paused until 14:00 UTC. Paused by alice: “kernel update”." in text(wiki)
-    assert actions(wiki)["Resume now"][0]["action"] == "resume"
-    assert "Pause for 1 hour" not in labels(wiki)
-
-
-def test_pause_prompt_and_paused_page_warn_about_planned_moves() -> None:
-    for warning in (actions(PAGES["one cluster"])["Pause for 1 hour"][1], text(PAGES["wiki"])):
-        assert "planned moves" in warning
-        assert "silence" in warning
 
 
 def test_down_cluster_offers_forced_failover_and_explains_its_effect() -> None:
@@ -346,7 +336,7 @@ def test_text_from_node_or_operator_is_never_rendered_as_markup(untrusted_text: 
             active_node(health_failures=(value,)),
             standby_node(health_failures=(value,), reason=value),
         )
-        record = build_cluster("web", *nodes, paused_until_ms=NOW + 5_000, paused_by=value)
+        record = build_cluster("web", *nodes)
         widget = page(build_fleet(record, lines={"web": (entry,)}))
         assert value.strip() in text(widget)
         return [node.tag for node in widget.root.walk() if node.tag]

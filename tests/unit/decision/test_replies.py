@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -97,7 +96,7 @@ def test_refusal_ends_when_partition_heals_or_only_the_refused_node_has_quorum()
     )
 
 
-@pytest.mark.parametrize("reason", ["split", "paused"])
+@pytest.mark.parametrize("reason", ["split", "ec2"])
 def test_failover_request_does_not_withdraw_the_refusal_of_a_pending_start(reason: str) -> None:
     """The node might have read the refusal. It would then get the IP and release it immediately."""
     at = address(replies=previous_reply(reason), request=REQUEST_FOR_N2)
@@ -124,21 +123,10 @@ def test_banned_node_in_a_partition_gets_partition_reply_instead_of_split_brain(
     assert get_reply_reason(snapshot(holding(), banned_claimant())) == "partition"
 
 
-@pytest.mark.parametrize(
-    "node", [claiming(claim=90), banned_claimant()], ids=["starts", "is banned"]
-)
-def test_reply_names_pause_as_the_reason(node: Node) -> None:
-    assert (
-        get_reply_reason(replace(snapshot(standing_by(1), node), paused_until_ms=NOW + 1))
-        == "paused"
-    )
-
-
-@pytest.mark.parametrize("reason", ["place", "paused"])
-def test_refusal_ends_as_soon_as_its_reason_no_longer_applies(reason: str) -> None:
+def test_refusal_ends_as_soon_as_its_reason_no_longer_applies() -> None:
     assert (
         get_reply_reason(
-            snapshot(standing_by(1), banned_claimant(), at=address(replies=previous_reply(reason)))
+            snapshot(standing_by(1), banned_claimant(), at=address(replies=previous_reply("place")))
         )
         == "free"
     )

@@ -15,7 +15,7 @@ from eip_contract.report import ReasonCode
 from eip_contract.state import read_plain_status
 
 from tests.support.builders import N2, NOW, snapshot
-from tests.unit.health.test_problems import PAUSED, assess, list_root_causes, n1, n2
+from tests.unit.health.test_problems import assess, list_root_causes, n1, n2
 
 MISSING: dict[str, Any] = {
     "state": "stopped",
@@ -61,7 +61,7 @@ def test_faults_are_reported_before_setup() -> None:
 
 def test_unrecorded_failover_by_the_old_agent_is_not_an_outage() -> None:
     nodes = with_old_agent(n1(state="stopped")), with_old_agent(n2(state="started"))
-    assert assess(*nodes, **PAUSED).addresses[0].outage is None
+    assert assess(*nodes).addresses[0].outage is None
 
 
 def test_prediction_from_the_maintenance_mode_of_setup_is_not_an_outage() -> None:

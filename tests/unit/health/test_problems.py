@@ -63,7 +63,6 @@ DISABLED: dict[str, Any] = {
 }
 LOST_N1: dict[str, Any] = {"members": ("n2",), "suspects": {"n1": 30_000}}
 LOST_N2: dict[str, Any] = {"members": ("n1",), "suspects": {"n2": 5_000}}
-PAUSED = {"paused_until_ms": NOW + 60_000}
 PENDING_REQUEST = {"request": FailoverRequest("o-1", N2, False, NOW - 5_000, NOW + 60_000)}
 FORCE, DOCTOR = "failover web --to n2 --force", "doctor web"
 
@@ -122,14 +121,6 @@ DOWN = {
         assess(n1(ago_ms=35_000), n2(**LOST_N1, **NO_FENCING)),
         DOCTOR, "would not start eip on any node: it reports “nothing could fence n1”",
     ),
-    "holder stopped during a pause": (
-        assess(with_ec2_state("stopped", n1()), n2(**LOST_N1, claim=7), **PAUSED), "resume web",
-        ("n1 is stopped according to EC2. "
-         "n2 cannot get the floating IP because the cluster is paused."),
-    ),
-    "IP moved manually during a pause": (
-        assess(n1(public_ips=()), n2(), **PAUSED), "resume web", "203.0.113.10 was moved away",
-    ),
     "route points to another interface": (
         assess(ec2={"wrong_location": "on eni-9"}), DOCTOR, "EC2 showed it on eni-9",
     ),
@@ -167,7 +158,7 @@ def test_outage_is_the_first_problem_and_its_command_matches_the_cause(name: str
     assert first.message == "DOWN: no node is serving web (203.0.113.10)."
     assert expected_text in first.details
     assert first.command == f"eip-arbiter {command}"
-    assert set(list_root_causes(cluster)) <= {"eip/down", "pause"}
+    assert set(list_root_causes(cluster)) <= {"eip/down"}
     assert cluster.addresses[0].failover == "no"
 
 
@@ -260,10 +251,6 @@ SERVED = {
         assess(at={"phase": Phase.MOVING}), "eip/failover", "warning", "no", "has not confirmed",
     ),
     "second IP with the same tag": (assess(tags=("a and b",)), "tags", "info", "yes", "A and b"),
-    "pause": (assess(**PAUSED), "pause", "info", "manual", "paused until 13:01 UTC"),
-    "reboot in a pause": (
-        assess(n1(), n2(ago_ms=60_000), **PAUSED), "pause", "info", "no", "paused",
-    ),
     "pending failover request": (
         assess(n1(**BANNED), n2(**NO_SCHEDULER_RESULT), at=PENDING_REQUEST),
         "eip/failover-pending", "info", "unknown", "has not seen",
@@ -321,7 +308,6 @@ def test_single_fault_is_one_problem_and_not_an_outage_while_a_node_may_be_servi
     [
         assess(),
         assess(n1(), n2(ago_ms=22_000)),
-        assess(paused_until_ms=NOW),
         assess(n1(), n2(), n2(3, **{**BANNED, "next_node": "n2"})),
         assess(n1(), n2(next_node="n3"), replace(n2(3, next_node="n3"), private_ips=())),
         assess(n1(public_ips=()), n2(), at={"changed_at_ms": NOW - 50_000}),
@@ -330,7 +316,6 @@ def test_single_fault_is_one_problem_and_not_an_outage_while_a_node_may_be_servi
     ids=[
         "steady state",
         "report barely fresh",
-        "pause expired",
         "third node banned",
         "third node without a private IP",
         "recent move",
@@ -360,7 +345,6 @@ def test_constraint_of_a_failover_request_is_not_listed_even_as_a_consequence() 
             ),
             n2(),
         ),
-        assess(n1(state="stopped"), n2(), at={"holder": None}, **PAUSED),
         assess(n1(state="stopped"), n2(), at={"holder": None, "interface_id": "eni-9"}),
         assess(n1(state="starting", ago_ms=90_000), n2()),
         assess(n1(state="stopped", public_ips=()), n2(state="started", public_ips=(PUBLIC_IP,))),
@@ -368,7 +352,6 @@ def test_constraint_of_a_failover_request_is_not_listed_even_as_a_consequence() 
     ids=[
         "open challenge",
         "resource deleted",
-        "migration",
         "IP in use elsewhere",
         "stale start",
         "service and IP moved manually",
@@ -412,11 +395,11 @@ def test_readiness_is_unknown_if_the_ip_could_not_be_read_from_ec2() -> None:
     assert readiness.reason.endswith("could not be read from EC2: AccessDenied")
 
 
-def test_fleet_is_sorted_worst_first_and_paused_cluster_ranks_below_real_faults() -> None:
+def test_fleet_is_sorted_worst_first_and_planned_work_ranks_below_real_faults() -> None:
     corrupt = ClusterRecord("e-odd", snapshot(n1(), n2(), at=address(changed_at_ms="yesterday")))
     records = (
         build_record("a-well", assess()),
-        build_record("b-patched", SERVED["reboot in a pause"][0]),
+        build_record("b-moving", SERVED["pending failover request"][0]),
         build_record("c-sick", SERVED["unhealthy n2"][0]),
         build_record("d-down", DOWN["partial failure"][0]),
         corrupt,

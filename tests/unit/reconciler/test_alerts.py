@@ -26,7 +26,6 @@ from tests.support.builders import (
 )
 from tests.support.profiles import is_soak_run
 from tests.support.random_problems import (
-    IN_A_PAUSE,
     KINDS,
     ReportOverrides,
     by_minute,
@@ -99,7 +98,7 @@ def test_each_random_problem_opens_and_resolves_one_alert() -> None:
         cluster = MonitoredCluster(name)
         for minute in range(1, minutes):
             kind = schedule[name, minute].kind if (name, minute) in schedule else ""
-            cluster.run_for(1, kind, paused_until_ms=2**42 if kind == IN_A_PAUSE else 0)
+            cluster.run_for(1, kind)
         for minute, each in cluster.notifications:
             key = each.detail["key"].replace(N1, "n1").replace(N2, "n2")
             pages.append(
@@ -125,19 +124,6 @@ def test_outage_opens_its_own_alert_without_resolving_an_open_alert() -> None:
     web.run_for(4, "standby banned")
     web.run_for(4, "holder dead, standby banned")
     assert web.events == [("Opened", NODE), ("Opened", DOWN)]
-
-
-def test_pause_never_suppresses_outage_or_split_brain_and_suppresses_nothing_after_it_ends() -> (
-    None
-):
-    for kind in ("failed on both", "split-brain"):
-        web = MonitoredCluster()
-        web.run_for(3, kind, paused_until_ms=2**42)
-        assert web.events == [("Opened", f"web/{KINDS[kind][0]}")]
-    web = MonitoredCluster()
-    web.run_for(9, "standby dead", paused_until_ms=2**42)
-    web.run_for(1, "standby dead")
-    assert web.events == [("Opened", NODE)]
 
 
 def test_alert_stays_open_while_another_condition_hides_its_problem() -> None:

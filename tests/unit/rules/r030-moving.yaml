@@ -46,16 +46,6 @@
   expect: {rule: R031, kind: resume}
   message: "the move of 203.0.113.10 (eip) to n2 did not finish and is being resumed"
 
-- name: the-new-holder-died-while-paused
-  description: >-
-    n2 died in a paused cluster. Moving the address to another node requires a new grant, which the
-    pause blocks.
-  extends: the-new-holder-died-during-its-move
-  changes: {paused_for: 5 min}
-  near_miss_of: R070
-  expect: {rule: R010, kind: keep}
-  message: "paused for 300 s more; otherwise R070 would apply: n1 gets 203.0.113.10 (eip): n2 stopped reporting (9.0 s)"
-
 - name: the-target-stopped-before-the-move-finished
   description: >-
     EC2 failed to move the IP from n1 to n2, and n2 has stopped the service since. n1 does not

@@ -110,7 +110,6 @@ def parse_scenario(name: str, raw: dict[str, dict[str, Any]]) -> Scenario:
         resource: parse_address(section, resource, number, instances)
         for number, (resource, section) in enumerate(root.take_sections("addresses").items(), 1)
     }
-    paused_ms = root.take_duration_ms("paused_for", "0 s")
     scenario = Scenario(
         name=root.take_str("name"),
         description=root.take_str("description"),
@@ -119,7 +118,6 @@ def parse_scenario(name: str, raw: dict[str, dict[str, Any]]) -> Scenario:
             version=12,
             nodes={node.instance_id: node for node in nodes_by_key.values()},
             addresses=addresses,
-            paused_until_ms=NOW + paused_ms if paused_ms else 0,
         ),
         resource=root.take_str("address", next(iter(addresses), "")),
         expected=_parse_expected(expect, root.take_str("message")),

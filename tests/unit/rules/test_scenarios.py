@@ -173,9 +173,9 @@ class TestStrictness:
             "description": "",
             "extends": "a",
             "expect": {},
-            "paused_for": "3 s",
+            "nodes": {},
         }
-        with pytest.raises(ScenarioError, match="belong under `changes`: paused_for"):
+        with pytest.raises(ScenarioError, match="belong under `changes`: nodes"):
             parse_scenario("b", {"a": self.VALID, "b": derived})
 
     def test_duplicate_name_is_an_error(self, tmp_path: Path) -> None:

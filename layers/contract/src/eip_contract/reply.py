@@ -27,7 +27,6 @@ CHALLENGE_OPEN = "asked"
 UNBLOCKED = "free"
 SPLIT_BRAIN = "split"
 PARTITIONED = "partition"
-PAUSED = "paused"
 UNVERIFIED = "unverified"
 UNUSABLE_INTERFACE = "place"
 EC2_DENIED = "ec2"
@@ -42,7 +41,6 @@ REASONS = {
     UNBLOCKED: (WAIT, "this node is no longer blocked from taking {ip}"),
     SPLIT_BRAIN: (REFUSE, "split-brain: {ip} is on {holder}, which is still reporting"),
     PARTITIONED: (REFUSE, "{ip} is active on {holder}, which this node cannot reach"),
-    PAUSED: (REFUSE, "the cluster is paused, so {ip} stays on {holder}; see eip-arbiter resume"),
     UNVERIFIED: (
         REFUSE,
         "this instance never joined the cluster in Corosync; see eip-arbiter doctor",

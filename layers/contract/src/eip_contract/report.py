@@ -513,10 +513,7 @@ def parse_report(detail: Any) -> NodeReport:
 def _describe_version_mismatch(version: Any) -> str:
     """Return the error message for an unsupported `schema_version`, including how to fix it."""
     if version in range(1, SCHEMA_VERSION):
-        return (
-            "the agent is too old for this stack: pause the cluster, then upgrade eip-agent "
-            "on all of its nodes"
-        )
+        return "the agent is too old for this stack: upgrade eip-agent on all of its nodes"
     return f"schema_version must be {SCHEMA_VERSION}: install the eip-agent that matches the stack"
 
 

@@ -37,7 +37,6 @@ VERSION = "v"
 NODES = "m"
 REPORTS = "r"
 ADDRESSES = "a"
-PAUSED_UNTIL = "pu"
 TABLE_ID = "id"
 """A random ID that is generated once for the item. Terms start over in a new table, so two terms
 can be compared only if this ID is the same."""
@@ -224,8 +223,6 @@ class ClusterStatus:
         version: The version of the state item.
         addresses: The floating IPs, by resource name.
         nodes: The nodes that are registered or have a report, by instance ID.
-        paused_until_ms: When automatic failover resumes, in milliseconds since the epoch; 0 if no
-            pause is set.
         table_id: A random ID that changes if the item is created again, which resets the terms.
         tombstones: The last `(incarnation, seq)` of each removed node, by instance ID.
         item: The state item that these values were read from, in DynamoDB's JSON.
@@ -234,7 +231,6 @@ class ClusterStatus:
     version: int
     addresses: Mapping[str, AddressStatus]
     nodes: Mapping[str, NodeStatus]
-    paused_until_ms: int = 0
     table_id: str = ""
     tombstones: Mapping[str, tuple[int, int]] = field(default_factory=dict)
     item: Mapping[str, Any] = field(default_factory=dict, compare=False, repr=False)
@@ -375,7 +371,6 @@ def read_plain_status(item: Mapping[str, Any]) -> ClusterStatus:
         version=_require_int(item[VERSION]),
         addresses=addresses,
         nodes=nodes,
-        paused_until_ms=_require_int(item.get(PAUSED_UNTIL, 0)),
         table_id=_require_str(item.get(TABLE_ID, "")),
         tombstones={node: _read_report_number(record) for node, record in tombstones.items()},
     )

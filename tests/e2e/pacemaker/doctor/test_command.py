@@ -96,7 +96,7 @@ def test_open_cluster_problems_are_the_first_notes(node: FakeNode) -> None:
         "open": AlertState(down),
         "seen locally": AlertState(Problem("web", "", "maintenance", "warning", "Maintenance.")),
         "cleared": AlertState(
-            Problem("web", "", "paused", "info", "It is paused."), cleared_at_ms=1
+            Problem("web", "", "tags", "info", "A tag is invalid."), cleared_at_ms=1
         ),
         "consequence": AlertState(
             Problem("web", PEER, "node", "warning", "n2 is off.", cause=down.key)

@@ -135,12 +135,6 @@ def change_n1(**fields: Any) -> dict[str, Any]:
             "'y', nonsense",
         ),
         (
-            {"paused_until_ms": 4_102_444_800_000},
-            build_agent_status(),
-            "warning",
-            "until 2100-01-01 00:00:00Z",
-        ),
-        (
             change_n1(endangered_ip="198.51.100.4"),
             build_agent_status(),
             "failure",

@@ -1,4 +1,4 @@
-"""The administrative API actions: `pause`, `resume`, `silence`, `remove-node` and `leave`.
+"""The administrative API actions: `silence`, `remove-node` and `leave`.
 
 Every action requires the request field `cluster`. The optional fields `by` (the operator's name)
 and `reason` are recorded in the cluster's history. Every action raises `RefusedError` if the
@@ -25,13 +25,11 @@ from typing import Any
 from eip_contract.validation import format_untrusted
 
 from eip_arbiter.api.requests import (
-    MAX_ATTEMPTS,
     ConflictError,
     Dependencies,
     Payload,
     RefusedError,
     find_node,
-    format_suffix,
     load_cluster,
     require_committed,
 )
@@ -47,9 +45,6 @@ from eip_arbiter.decision.models import (
 from eip_arbiter.ports import Conflict
 from eip_arbiter.text import format_time, format_timestamp, join_names
 
-MAX_PAUSE_DAYS = 7
-"""The longest pause. The limit ensures that a forgotten pause does not disable failover forever."""
-
 MAX_SILENCE_DAYS = 90
 """The longest silence. The limit ensures that a forgotten silence does not hide alerts forever."""
 
@@ -58,85 +53,6 @@ EXAMPLE_TIME = "2026-11-22T23:00:00Z"
 
 AGENT_LEAVE_COMMAND = "sudo eip-agent setup --leave"
 """The command that makes a node stop using the arbiter."""
-
-
-def pause(deps: Dependencies, payload: Payload) -> dict[str, Any]:
-    """Disable automatic moves of the cluster's floating IPs for a limited time.
-
-    Operators can still request a failover, and a move that has already started continues. A new
-    pause can extend an existing pause, but cannot shorten it.
-
-    Request fields:
-        minutes: The duration of the pause.
-        until: The end of the pause, in ISO 8601 format, as an alternative to `minutes`.
-
-    Returns:
-        `outcome` ("paused"), `message`, and the end time as `until` (ISO 8601) and `until_ms`.
-    """
-    now_ms = deps.arbiter.clock()
-    until_ms = _read_end_time_ms(payload, now_ms, MAX_PAUSE_DAYS)
-    audit_note = payload.read_audit_note()
-    state = load_cluster(deps.arbiter.store, payload)
-    minutes = -(-(until_ms - now_ms) // 60_000)  # The double negation rounds up.
-    effect = "automatic failover is off, and addresses do not follow services that Pacemaker moves"
-    message = f"{state.cluster_id} is paused for {minutes} min: {effect}"
-    previous_pause = ""
-    if state.paused_until_ms > now_ms:
-        previous_end = format_timestamp(state.paused_until_ms)
-        previous_pause = f"until {previous_end}{format_suffix(state.paused_by)}"
-        if until_ms < state.paused_until_ms:
-            hint = "to shorten the pause, `resume` first"
-            raise RefusedError(f"{state.cluster_id} is already paused {previous_pause}; {hint}")
-        message += f"; it was previously paused {previous_pause}"
-    facts = HistoryFacts(by=payload.operator, until_ms=until_ms)
-    entry_message = message + format_suffix(audit_note)
-    # The address is None because the entry is about the whole cluster.
-    entry = history.build_entry(state, None, now_ms, "pause", entry_message, facts=facts)
-    paused_state = state.with_pause(until_ms, audit_note, previous_pause)
-    new_state = require_committed(deps.arbiter.store.write(state, paused_state, entry=entry))
-    deps.arbiter.flush_outbox(new_state)
-    until = format_timestamp(until_ms)
-    return {"outcome": "paused", "until_ms": until_ms, "until": until, "message": message}
-
-
-def resume(deps: Dependencies, payload: Payload) -> dict[str, Any]:
-    """End the current pause, and immediately make any move that the pause was preventing.
-
-    After a write conflict, the API handler normally runs an action again from the start. That is
-    unsafe here: if the conflicting write set a new pause, the second run would end a pause that the
-    operator has not seen. This action therefore retries by itself, and refuses to end a new pause.
-
-    Returns:
-        `outcome` ("resumed", even if the cluster was not paused) and `message`.
-    """
-    now_ms = deps.arbiter.clock()
-    audit_suffix = payload.read_audit_suffix()
-    state = load_cluster(deps.arbiter.store, payload)
-    original_until_ms = state.paused_until_ms
-    message = f"{state.cluster_id} was not paused"
-    if original_until_ms > now_ms:
-        message = f"{state.cluster_id} fails over automatically again"
-        until = format_timestamp(original_until_ms)
-        message += f"; its pause{format_suffix(state.paused_by)} would have ended at {until}"
-    facts = HistoryFacts(by=payload.operator)
-    for _ in range(MAX_ATTEMPTS):
-        entry = history.build_entry(
-            state, None, now_ms, "resume", message + audit_suffix, facts=facts
-        )
-        try:
-            # An end time of 0 means that the cluster is not paused.
-            result = deps.arbiter.store.write(state, state.with_pause(0), entry=entry)
-            new_state = require_committed(result)
-        except ConflictError:
-            state = load_cluster(deps.arbiter.store, payload)
-            # Retry if the pause is unchanged, or if another request has already ended it.
-            if state.paused_until_ms in (original_until_ms, 0):
-                continue
-            hint = "this pause is newer than your request, so `resume` again to end it"
-            raise RefusedError(f"{_describe_pause(state)}; {hint}") from None
-        deps.arbiter.reconcile_after_command(new_state)
-        return {"outcome": "resumed", "message": message}
-    raise RefusedError("the state kept changing concurrently and nothing was done; try again")
 
 
 def silence(deps: Dependencies, payload: Payload) -> dict[str, Any]:
@@ -160,7 +76,7 @@ def silence(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     audit_suffix = payload.read_audit_suffix()
     should_end = payload.read_bool("end")
     # Saving an end time of 0 removes a silence.
-    until_ms = 0 if should_end else _read_end_time_ms(payload, now_ms, MAX_SILENCE_DAYS)
+    until_ms = 0 if should_end else _read_end_time_ms(payload, now_ms)
     state = load_cluster(deps.arbiter.store, payload)
     # The record of the last scheduled health check also holds the cluster's alerts and silences.
     last_check = deps.fleet.read_last_check(state.cluster_id)
@@ -227,7 +143,7 @@ def remove_node(deps: Dependencies, payload: Payload) -> dict[str, Any]:
 
 
 def leave(deps: Dependencies, payload: Payload) -> dict[str, Any]:
-    """Deregister a cluster from the arbiter by clearing its nodes, addresses, pause and silences.
+    """Deregister a cluster from the arbiter by clearing its nodes, addresses and silences.
 
     The history is kept. The next scheduled health check resolves the cluster's open alerts.
 
@@ -271,17 +187,16 @@ def leave(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     return {"outcome": "removed", "known": True, "message": message}
 
 
-def _read_end_time_ms(payload: Payload, now_ms: int, max_days: int) -> int:
-    """Return the end time of a pause or silence, from the request field `minutes` or `until`.
+def _read_end_time_ms(payload: Payload, now_ms: int) -> int:
+    """Return the end time of a silence, from the request field `minutes` or `until`.
 
-    Exactly one of the two fields is required, and the end must be within the next `max_days` days.
+    Exactly one of the two fields is required, and the end must be within `MAX_SILENCE_DAYS`.
     If the request breaks either rule, this function records an error in the payload and returns a
     meaningless time. The caller must therefore validate the payload before it uses the result.
     """
     has_until, has_minutes = payload.has_field("until"), payload.has_field("minutes")
     if not has_until:
-        # `minutes` must be between 1 and the number of minutes in `max_days`.
-        return now_ms + 60_000 * payload.read_int("minutes", 1, max_days * 24 * 60)
+        return now_ms + 60_000 * payload.read_int("minutes", 1, MAX_SILENCE_DAYS * 24 * 60)
     if has_minutes:
         payload.add_error("specify either until or minutes, not both")
         return now_ms
@@ -297,20 +212,9 @@ def _read_end_time_ms(payload: Payload, now_ms: int, max_days: int) -> int:
     until_ms = int(until.timestamp() * 1000)
     if until_ms <= now_ms:
         payload.add_error(f"{prefix}, which is in the past: it is now {format_timestamp(now_ms)}")
-    elif until_ms > now_ms + max_days * DAY_MS:
-        payload.add_error(f"{prefix}, which is more than {max_days} days ahead")
+    elif until_ms > now_ms + MAX_SILENCE_DAYS * DAY_MS:
+        payload.add_error(f"{prefix}, which is more than {MAX_SILENCE_DAYS} days ahead")
     return until_ms
-
-
-def _describe_pause(state: ClusterState) -> str:
-    """Return a message that says when the current pause ends and who requested it.
-
-    If the current pause extended an earlier pause, the message also describes the earlier one.
-    """
-    notes = [state.paused_by] if state.paused_by else []
-    notes += [f"previously paused {state.replaced_pause}"] if state.replaced_pause else []
-    until = format_timestamp(state.paused_until_ms)
-    return f"{state.cluster_id} is paused until {until}{format_suffix('; '.join(notes))}"
 
 
 def _check_all_nodes_left(state: ClusterState, retired_nodes: Collection[str], now_ms: int) -> None:

@@ -196,7 +196,6 @@ def request_failover(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         force=move.force,
         issued_at_ms=context.now_ms,
         until_ms=context.now_ms + REQUEST_TIMEOUT_MS,
-        previous_holder=context.address.holder or "",  # "" if no node has the IP.
     )
     if not _is_duplicate(context, request):
         # The request is new, so check it and save it. A duplicate was checked and saved earlier.
@@ -282,7 +281,6 @@ def cancel(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     result = deps.arbiter.write_request(context, None, "cancel", message + audit_suffix, facts)
     deps.arbiter.reconcile_after_command(require_committed(result))
     message += "; if Pacemaker is already moving the service, the address follows it"
-    message += " after `resume`" if context.is_paused else ""
     return {"outcome": "canceled", "request": pending.id, "message": message}
 
 

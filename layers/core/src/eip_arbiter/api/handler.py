@@ -52,8 +52,6 @@ ACTIONS = {
     "failover": Action(failover.request_failover),
     "switchover": Action(failover.request_failover),
     "cancel": Action(failover.cancel),
-    "pause": Action(commands.pause),
-    "resume": Action(commands.resume),
     "silence": Action(commands.silence),
     "remove-node": Action(commands.remove_node),
     "leave": Action(commands.leave),

@@ -42,8 +42,7 @@ def predict_failover(health: AddressHealth, failed_node: Node) -> dict[str, Any]
     # (False sorts before True).
     node_reasons = readiness.node_reasons
     unready_ids = sorted(node_reasons, key=lambda node_id: node_id not in readiness.blocking_nodes)
-    reasons = [f"{context.state.cluster_id} is paused"] if context.is_paused else []
-    reasons += filter(None, [readiness.reason, health.outage.reason if health.outage else ""])
+    reasons = list(filter(None, [readiness.reason, health.outage.reason if health.outage else ""]))
     reasons += [f"{context.node_name(node_id)} {node_reasons[node_id]}" for node_id in unready_ids]
     if stuck := describe_stuck_fencing(context):
         target_id, reasons = None, [stuck, *reasons]

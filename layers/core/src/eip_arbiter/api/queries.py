@@ -121,9 +121,6 @@ def get_status(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         - `nodes`: One entry for each verified node (see `_format_node`).
         - `timeline`: The last 24 hours as periods, oldest first. Each has a `state` from
           `TIMELINE_STATES`, its start as `since`, and its length in 20-minute `slots`.
-        - `paused_by`: Who paused the cluster and why. None if there is no pause or no such note.
-        - `replaced_pause`: The earlier pause that the current pause extended. None if the cluster
-          is not paused or no pause was extended.
     """
     state = load_cluster(deps.arbiter.store, payload)
     cluster = deps.checker.check_cluster(state, deps.fleet.read_last_check(state.cluster_id))
@@ -131,13 +128,10 @@ def get_status(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     nodes = sorted(state.verified_nodes.values(), key=lambda node: node.name)
     now_ms = deps.arbiter.clock()
     periods = cluster.build_timeline(now_ms, deps.fleet.read_last_run()).list_periods(now_ms)
-    is_paused = summary["paused_until"] is not None
     return {
         "outcome": "ok",
         **summary,
         "version": state.version,
-        "paused_by": (state.paused_by or None) if is_paused else None,
-        "replaced_pause": (state.replaced_pause or None) if is_paused else None,
         "nodes": [_format_node(cluster, node) for node in nodes if cluster.addresses],
         "timeline": [
             {"state": name, "since": format_timestamp(since_ms), "slots": count}
@@ -263,14 +257,10 @@ def run_doctor(deps: Dependencies, payload: Payload) -> dict[str, Any]:
 def format_summary(cluster: ClusterHealth) -> dict[str, Any]:
     """Return the fields that both `list` and `status` report for a cluster.
 
-    `severity` is the severity of the worst problem, or None if there are no problems. The two
-    `paused_until` fields are None unless the cluster is paused. `instances` lists all
-    registered instances, including unverified ones. An instance's `zone` is None if unknown.
+    `severity` is the severity of the worst problem, or None if there are no problems.
+    `instances` lists all registered instances, including unverified ones. An instance's `zone` is
+    None if unknown.
     """
-    contexts = (health.context for health in cluster.addresses)
-    pause_ends = (context.state.paused_until_ms for context in contexts if context.is_paused)
-    # A pause applies to the whole cluster, so every IP yields the same end time.
-    until_ms = next(pause_ends, None)
     nodes = cluster.state.nodes.values() if cluster.state else ()
     needs_only_setup = {problem.kind for problem in cluster.problems} == {"setup"}
     return {
@@ -278,8 +268,6 @@ def format_summary(cluster: ClusterHealth) -> dict[str, Any]:
         "severity": cluster.severity,
         "state": "not_set_up" if needs_only_setup else STATE_BY_SEVERITY[cluster.severity],
         "problems": [problem.to_json() for problem in cluster.problems],
-        "paused_until": format_timestamp(until_ms) if until_ms else None,
-        "paused_until_ms": until_ms,
         "instances": [
             {"node": node.name, "instance": node.instance_id, "zone": node.zone or None}
             for node in nodes

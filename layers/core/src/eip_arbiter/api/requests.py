@@ -205,24 +205,21 @@ class Payload:
     def operator(self) -> str:
         """Return the operator's name from the `by` field, or "" if the field is missing.
 
-        This property does not validate the field; `read_audit_note` does.
+        This property does not validate the field; `read_audit_suffix` does.
         """
         return sanitize(str(self.event.get("by", "")))
 
-    def read_audit_note(self) -> str:
-        """Return the optional fields `by` and `reason` as text that says who asked and why.
+    def read_audit_suffix(self) -> str:
+        """Return the optional fields `by` and `reason` as a suffix for a history message.
 
-        An example is `by alice: "kernel update"`. The text is empty if both fields are missing.
+        An example is ` (by alice: "kernel update")`. The suffix is empty if both are missing.
         """
         by = self._read_string("by", TEXT_PATTERN, "the operator's name", TEXT_FORMAT, "")
         reason = self._read_string("reason", TEXT_PATTERN, "an explanation", TEXT_FORMAT, "")
         # A missing field yields an empty part, which `filter` removes.
         parts = (by and f"by {sanitize(by)}", reason and quote_untrusted(reason))
-        return ": ".join(filter(None, parts))
-
-    def read_audit_suffix(self) -> str:
-        """Return the result of `read_audit_note` in parentheses, to append to a history message."""
-        return format_suffix(self.read_audit_note())
+        note = ": ".join(filter(None, parts))
+        return f" ({note})" if note else ""
 
     def read_problem_key(self, name: str) -> str:
         """Return a field that contains a problem's key as `status` lists it, or "" if missing."""
@@ -294,11 +291,6 @@ class Payload:
         """Record an error that shows the field's actual value and describes the expected value."""
         actual = format_untrusted(self.event[name]) if name in self.event else "missing"
         self.add_error(f"{name} is {actual}: expected {expected}")
-
-
-def format_suffix(note: str) -> str:
-    """Return a space and the note in parentheses, or "" if the note is empty."""
-    return f" ({note})" if note else ""
 
 
 def load_cluster(store: Store, payload: Payload) -> ClusterState:

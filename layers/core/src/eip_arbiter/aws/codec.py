@@ -237,7 +237,6 @@ _FAILOVER_REQUEST = Codec(
     force=key.REQUEST_FORCE,
     issued_at_ms="at",
     until_ms=key.REQUEST_UNTIL,
-    previous_holder="h",
 )
 _ADDRESS = Codec(
     Address,
@@ -295,9 +294,6 @@ _CLUSTER = Codec(
     ClusterState,
     version=key.VERSION,
     table_id=key.TABLE_ID,
-    paused_until_ms=key.PAUSED_UNTIL,
-    paused_by="pb",
-    replaced_pause="pr",
     membership=Key("w", _MEMBERSHIP.decode, _MEMBERSHIP.encode),
 )
 
@@ -487,7 +483,6 @@ def encode_state_for_nodes(state: ClusterState) -> dict[str, Any]:
     return {
         key.VERSION: state.version,
         key.TABLE_ID: state.table_id,
-        key.PAUSED_UNTIL: state.paused_until_ms,
         key.NODES: {node.instance_id: NODE.encode(node) for node in nodes},
         key.REPORTS: reports,
         key.ADDRESSES: {name: _ADDRESS.encode(ip) for name, ip in state.addresses.items()},

@@ -4,7 +4,7 @@ Names and messages on the dashboard come from nodes and operators, so they are u
 therefore built only with `element`, which escapes every string that is not already an `Element`.
 
 A button either opens another page of the widget or sends a request to the API function, which is
-the Lambda function that runs operator commands such as "switchover" and "pause".
+the Lambda function that runs operator commands such as "switchover" and "silence".
 """
 
 from __future__ import annotations
@@ -66,15 +66,6 @@ _ACTION_TEXTS = {
         "Cancel the move",
         "If Pacemaker has already moved the service, the floating IP will still follow it.",
     ),
-    "pause": (
-        "Pause for 1 hour",
-        (
-            "No floating IP will move automatically, even if a node fails. A pause also "
-            "blocks planned moves by Pacemaker, so standby mode or a reboot of the active node "
-            "stops the service. To patch nodes, use eip-arbiter silence instead."
-        ),
-    ),
-    "resume": ("Resume now", "A floating IP may move immediately."),
     "remove-node": ("Remove {node}", "The arbiter will no longer treat this instance as a node."),
     "silence": ("Silence for a day", "No alerts will be sent for this problem or its effects."),
     "cluster-silence": ("Silence for 2 hours", "Only DOWN alerts will be sent. Failover stays on."),

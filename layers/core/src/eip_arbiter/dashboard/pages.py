@@ -79,7 +79,6 @@ FAILOVER_LABELS = {
     "yes": ("good", "would work"),
     "no": ("bad", "would not work"),
     "unknown": ("warn", "unknown"),
-    "manual": ("warn", "manual only"),
 }
 """The CSS color class and the label for each value of `AddressHealth.failover`."""
 SERVING_LABELS = {
@@ -376,9 +375,6 @@ def _render_cluster_page(
     if contexts and not cluster.problems and not cluster.silenced_until_ms:
         silence = {"action": "silence", "minutes": 120}
         actions.append(buttons.render_action(cluster.cluster_id, silence, cluster.message))
-    if contexts and not contexts[0].is_paused and cluster.severity != CRITICAL:
-        request = {"action": "pause", "minutes": 60}
-        actions.append(buttons.render_action(cluster.cluster_id, request, cluster.message))
     header = element(
         "div",
         element("h2", cluster.cluster_id),

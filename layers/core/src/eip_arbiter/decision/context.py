@@ -461,11 +461,6 @@ class RuleContext:
         return self.policy.drift_grace_ms << doublings
 
     @property
-    def is_paused(self) -> bool:
-        """Return True if an operator has paused automatic failover for the cluster."""
-        return self.now_ms < self.state.paused_until_ms
-
-    @property
     def is_moving_before_deadline(self) -> bool:
         """Return True if a move is in progress and its EC2 call might still start or complete."""
         return self.is_moving and self.now_ms < self.address.deadline_ms

@@ -285,7 +285,6 @@ class HistoryFacts:
         ended_request_id: The failover request that ended.
         request_outcome: How that request ended. None if a newer release wrote an unknown value.
         by: The operator who requested the action.
-        until_ms: When a pause ends.
         tag_change: The effect of a change of EC2 tags.
         reason: Why the IP was granted or the request ended. This text is only displayed.
     """
@@ -297,7 +296,6 @@ class HistoryFacts:
     ended_request_id: str = ""
     request_outcome: RequestOutcome | None = None
     by: str = ""
-    until_ms: int = 0
     tag_change: TagChange | None = None
     reason: str = ""
 
@@ -311,7 +309,6 @@ class HistoryFacts:
             "ended_request_id": self.ended_request_id,
             "request_outcome": self.request_outcome and self.request_outcome.value,
             "by": self.by,
-            "until_ms": self.until_ms,
             "tag_change": self.tag_change and self.tag_change.value,
             "reason": self.reason,
         }
@@ -328,7 +325,6 @@ class HistoryFacts:
             ended_request_id=raw.get("ended_request_id", ""),
             request_outcome=_OUTCOMES.get(raw.get("request_outcome", "")),
             by=raw.get("by", ""),
-            until_ms=raw.get("until_ms", 0),
             tag_change=_TAG_CHANGES.get(raw.get("tag_change", "")),
             reason=raw.get("reason", ""),
         )
@@ -469,7 +465,6 @@ class FailoverRequest:
         force: Whether the agent first clears the target's failures, bans and standby mode.
         issued_at_ms: When the request was accepted.
         until_ms: When the request times out.
-        previous_holder: The instance that held the IP when the request was accepted, or "".
     """
 
     id: str
@@ -477,7 +472,6 @@ class FailoverRequest:
     force: bool
     issued_at_ms: int
     until_ms: int
-    previous_holder: str = ""
 
     @property
     def fingerprint(self) -> str:
@@ -658,13 +652,10 @@ class ClusterState:
         version: A counter that changes with every committed decision.
         nodes: The registered nodes, by instance ID.
         addresses: The floating IPs, by Pacemaker resource name.
-        paused_until_ms: Until when automatic failover is paused, or 0 if it is not paused.
         table_id: An ID that is generated when the state is created. A new ID, as in a new table,
             tells the agents that terms have restarted.
         outbox: Committed history entries that might not be in the history yet, oldest first.
         tombstones: The last reports of removed nodes, by instance ID, oldest first.
-        paused_by: Who paused the cluster and why, or "" if that was not given.
-        replaced_pause: A description of the pause that the current pause replaced, or "".
         membership: The instances that are known to belong to the cluster.
         has_outage: Whether the alert states include an unresolved outage. No decision reads this
             flag. It lets a report trigger the resolution without a read in the steady state.
@@ -674,12 +665,9 @@ class ClusterState:
     version: int
     nodes: Mapping[str, Node] = field(default_factory=dict)
     addresses: Mapping[str, Address] = field(default_factory=dict)
-    paused_until_ms: int = 0
     table_id: str = field(default="", compare=False)
     outbox: tuple[HistoryEntry, ...] = ()
     tombstones: Mapping[str, Tombstone] = field(default_factory=dict)
-    paused_by: str = ""
-    replaced_pause: str = ""
     membership: Membership = field(default_factory=Membership)
     has_outage: bool = False
 
@@ -727,16 +715,6 @@ class ClusterState:
             addresses={**self.addresses, **{address.resource: address for address in addresses}},
         )
 
-    def with_pause(self, until_ms: int, by: str = "", replaced: str = "") -> ClusterState:
-        """Return a copy that is paused until this time, or not paused if the time is 0.
-
-        Args:
-            until_ms: The end of the pause, in milliseconds since the epoch.
-            by: Who requested the pause.
-            replaced: A description of the earlier pause that this pause replaces, if any.
-        """
-        return replace(self, paused_until_ms=until_ms, paused_by=by, replaced_pause=replaced)
-
     def without_entries(self, versions: Collection[int]) -> ClusterState:
         """Return a copy without the outbox entries of these versions."""
         return replace(
@@ -769,8 +747,7 @@ class ClusterState:
         the removal still fails. The new `table_id` tells the agents that the numbering of terms
         starts over.
         """
-        state = self.with_pause(0)
-        return replace(state, nodes={}, addresses={}, membership=Membership(), table_id=table_id)
+        return replace(self, nodes={}, addresses={}, membership=Membership(), table_id=table_id)
 
 
 # Decisions.

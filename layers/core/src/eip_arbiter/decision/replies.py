@@ -220,9 +220,6 @@ class _ReplyBuilder:
         context = self.context
         if self.resource.claim is None:
             return None
-        # A pause does not block a node to which part of the resource group has already moved.
-        if context.is_paused and not context.has_latest_group_grant(self.node):
-            return reasons.PAUSED
         has_waited = self.resource.for_ms >= EC2_REFRESH_WAIT_MS
         if context.address.is_foreign and (self._is_banned or has_waited):
             return reasons.IN_USE_ELSEWHERE
@@ -322,10 +319,7 @@ class _ReplyBuilder:
 
 
 def _has_usable_standby(context: RuleContext) -> bool:
-    """Return True if another node could run the resource and has not been refused by EC2.
-
-    The result is False during a pause, because the IP would not move to that node.
-    """
+    """Return True if another node could run the resource and has not been refused by EC2."""
     address = context.address
 
     def can_serve(node: Node) -> bool:
@@ -340,4 +334,4 @@ def _has_usable_standby(context: RuleContext) -> bool:
         return might_run and not (previous_reply and previous_reply.reason == reasons.EC2_DENIED)
 
     others = (node for node in context.state.verified_nodes.values() if node is not context.holder)
-    return not context.is_paused and any(map(can_serve, others))
+    return any(map(can_serve, others))

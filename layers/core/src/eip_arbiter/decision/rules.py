@@ -75,28 +75,6 @@ REQUEST_READ_TIMEOUT_MS = 20_000
 because an agent reads the state every 5 s and reports a request as soon as it has read it."""
 
 
-def r010_paused(context: RuleContext) -> Decision | None:
-    """Keep the IP on its node while the cluster is paused.
-
-    A pause does not stop a failover request or an unfinished move. It also lets the IP follow the
-    other IPs of its resource group if they have already moved.
-
-    The message includes the decision that the rules would make without the pause.
-    """
-    until_ms = context.state.paused_until_ms
-    # Leave the decision to the later rules if the cluster is not paused, a move has to finish, or a
-    # failover request needs action.
-    if context.now_ms >= until_ms or _should_finish_move(context) or r020_failover_request(context):
-        return None
-    if context.group_claimant:
-        return r073_group(context)
-    unpaused_decision = evaluate_rules(AUTOMATIC_RULES, context)
-    remaining_s = (until_ms - context.now_ms) // 1000
-    is_routine = isinstance(unpaused_decision, Keep) and unpaused_decision.is_routine
-    message = f"paused for {remaining_s} s more; otherwise {unpaused_decision.rule} would apply: "
-    return Keep("R010", message + unpaused_decision.message, is_routine)
-
-
 def r020_failover_request(context: RuleContext) -> Decision | None:
     """End a failover request that is over, or grant the IP to its target once the target claims it.
 
@@ -108,25 +86,14 @@ def r020_failover_request(context: RuleContext) -> Decision | None:
         return None
     read_set = get_report_versions(context.state, [request.target])
     if ended := find_request_end(context, request):
-        outcome, reason = ended.outcome, ended.reason
-        is_completed = outcome is RequestOutcome.COMPLETED
-        # After an unsuccessful request, a second request might be needed to move the IP back.
-        failback = None if is_completed else build_failback_request(context, request)
-        if failback:
-            reason += (
-                f"; failover request {failback.id} was created to move "
-                f"{_describe_address(context)} back to {context.node_name(failback.target)}"
-            )
         facts = HistoryFacts(
             node=context.node_name(request.target),
-            request_id=failback.id if failback else "",
             ended_request_id=request.id,
-            request_outcome=outcome,
-            reason=reason,
+            request_outcome=ended.outcome,
+            reason=ended.reason,
         )
-        message = f"failover request {request.id} ended: {reason}"
-        # The failback request replaces the ended request. If it is None, no request remains.
-        update = Update("R020", message, read_set, context.address.replies, failback, facts=facts)
+        message = f"failover request {request.id} ended: {ended.reason}"
+        update = Update("R020", message, read_set, context.address.replies, None, facts=facts)
         return update if context.address.request is request else None
     target = find_claiming_target(context, request)
     # Do not grant the IP until the target claims it. Also wait for a move in progress to end,
@@ -183,15 +150,14 @@ def r031_resume(context: RuleContext) -> Decision | None:
 
 
 def _should_finish_move(context: RuleContext) -> bool:
-    """Return True if a move is in progress and should still be completed.
+    """Return True if an overdue move should still be completed.
 
-    Before its deadline, a move is always completed. After the deadline, the move is abandoned if
-    the automatic rules would now grant the IP to a different node. Otherwise a move that keeps
-    failing would tie the IP to its target forever.
+    The move is abandoned if the automatic rules would now grant the IP to a different node.
+    Otherwise a move that keeps failing would tie the IP to its target forever.
     """
     address = context.address
-    if not context.is_moving or context.now_ms < address.deadline_ms:
-        return context.is_moving
+    if not context.is_moving:
+        return False
     automatic_decision = evaluate_rules(AUTOMATIC_RULES, context)
     return not isinstance(automatic_decision, Grant) or automatic_decision.holder == address.holder
 
@@ -335,9 +301,8 @@ AUTOMATIC_RULES: tuple[Rule, ...] = (
     r072_split_brain,
     r999_keep,
 )
-# All rules, in order of evaluation. Pauses, operators and unfinished moves take precedence.
+# All rules, in order of evaluation. Operators and unfinished moves take precedence.
 RULES: tuple[Rule, ...] = (
-    r010_paused,
     r020_failover_request,
     r030_moving,
     r031_resume,
@@ -478,27 +443,6 @@ def find_request_end(context: RuleContext, request: FailoverRequest) -> RequestE
         return RequestEnd(RequestOutcome.TIMED_OUT, summary)
     reason = _find_failure_reason(context, request, target)
     return RequestEnd(RequestOutcome.FAILED, f"{target.name} {reason}") if reason else None
-
-
-def build_failback_request(
-    context: RuleContext, request: FailoverRequest
-) -> FailoverRequest | None:
-    """Build a request that returns the IP to its previous node after an unsuccessful request.
-
-    Normally the automatic rules move the IP back, but they do not move IPs during a pause. So a new
-    request is needed only if the IP has already moved and the cluster is paused. Return None in all
-    other cases, and if there is no previous node to return to.
-
-    The new request does not use `force`, and it has the same timeout as the original request.
-    """
-    has_moved = any(address.holder == request.target for address in context.group)
-    if not (has_moved and context.is_paused) or request.previous_holder in ("", request.target):
-        return None
-    until_ms = context.now_ms + request.until_ms - request.issued_at_ms
-    # The original ID is cut to 58 characters so that the suffix fits within the length limit of
-    # IDs.
-    failback_id = f"{request.id[:58]}-back"
-    return FailoverRequest(failback_id, request.previous_holder, False, context.now_ms, until_ms)
 
 
 def _find_failure_reason(

@@ -169,7 +169,7 @@ class ClusterHealth:
         """Return a key that sorts the clusters with the worst problems first.
 
         Problems that are silenced or caused by another problem do not count toward the severity. As
-        a result, planned work such as a pause sorts after unexpected problems.
+        a result, planned work sorts after unexpected problems.
         """
         severity_ranks = (
             SEVERITIES.index(problem.severity)

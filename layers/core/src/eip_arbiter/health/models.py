@@ -35,7 +35,6 @@ PROBLEM_KINDS = (
     "failover",
     "maintenance",
     "failover-pending",
-    "pause",
     "service-disabled",
     "setup",
     "unverified",
@@ -48,7 +47,7 @@ PROBLEM_KINDS = (
 
 The order matters, because problems of equal severity are listed in this order.
 """
-PLANNED_KINDS = ("pause", "failover-pending", "service-disabled", "setup")
+PLANNED_KINDS = ("failover-pending", "service-disabled", "setup")
 """The kinds of problems that are never alerted, because an operator caused them on purpose."""
 STATE_BY_SEVERITY = {CRITICAL: "down", WARNING: "at_risk", INFO: "at_risk", None: "ok"}
 """A cluster's `state` by the severity of its worst problem. None means that it has no problems."""

@@ -82,10 +82,6 @@ def find_outage(context: RuleContext, findings: Ec2Findings) -> Outage | None:
         # No node has the IP. If the IP is on a network interface outside the cluster, it might be
         # served there, so only an IP without any interface counts as an outage.
         return None if address.interface_id else unassigned
-    # While a cluster is being migrated to the arbiter, the cluster is paused and its previous
-    # resource agent still moves the IP. The IP has no holder then, which is not an outage.
-    if context.holder is None and context.is_paused:
-        return None
     outage = _find_node_outage(context, node) or find_address_outage(context, findings)
     return outage or _find_service_outage(context, node)
 

@@ -88,7 +88,6 @@ SAME_FAULT_WINDOW_MS = 300_000
 _EFFECTS_BY_CAUSE = {
     "down": ("node", "failover", "split-brain", "maintenance"),
     "split-brain": ("node", "failover", "multiple-active"),
-    "pause": ("node", "failover", "maintenance"),
     "failover-pending": ("node", "failover"),
     "maintenance": ("node", "failover"),
 }
@@ -232,10 +231,7 @@ class AddressHealth:
 
     @property
     def failover(self) -> str:
-        """Return whether a failover would work now: "yes", "no", "unknown" or "manual".
-
-        "manual" means that a failover would work, but automatic failover is paused.
-        """
+        """Return whether a failover would work now: "yes", "no" or "unknown"."""
         if (
             self.outage
             or self.interruption
@@ -247,8 +243,7 @@ class AddressHealth:
         # The prediction is unreliable while an operator's failover request is moving the service.
         if self.context.request_address.request:
             return "unknown"
-        is_manual = self.readiness.verdict == "yes" and self.context.is_paused
-        return "manual" if is_manual else self.readiness.verdict
+        return self.readiness.verdict
 
 
 def find_problems(
@@ -639,12 +634,6 @@ class _ProblemFinder:
     def _check_cluster_wide(self, context: RuleContext) -> Iterator[Problem]:
         """Yield the problems that do not depend on a specific floating IP."""
         state = self.state
-        if context.is_paused:
-            deadline = format_deadline(state.paused_until_ms, context.now_ms)
-            message = f"automatic failover is paused until {deadline}"
-            details = [f"paused {state.paused_by}"] if state.paused_by else []
-            details.append("the IP does not follow planned moves either; to patch, use `silence`")
-            yield self._build("pause", "", message, *details, remediation={"action": "resume"})
         reachable = [
             (node, node.report)
             for node in state.verified_nodes.values()

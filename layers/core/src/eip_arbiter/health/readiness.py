@@ -274,10 +274,7 @@ def is_resource_uncreated(context: RuleContext) -> bool:
 
 
 def check_readiness(context: RuleContext, findings: Ec2Findings) -> Readiness:
-    """Predict whether the IP would fail over if its holder failed now.
-
-    The prediction ignores whether an operator has paused automatic failover.
-    """
+    """Predict whether the IP would fail over if its holder failed now."""
     standbys = list_standby_nodes(context)
     node_reasons = {
         node.instance_id: reason

@@ -128,9 +128,7 @@ def _explain_no_takeover(context: RuleContext, readiness: Readiness) -> list[str
     messages, failures = [], find_failed_resources(context)
     for node in list_standby_nodes(context):
         reason = readiness.node_reasons.get(node.instance_id)
-        if _is_requesting_ip(context, node) and context.is_paused:
-            reason = "cannot get the floating IP because the cluster is paused"
-        elif node.instance_id in failures:
+        if node.instance_id in failures:
             reason = context.unavailable_reason(node) or context.unsuitable_reason(node)
         elif context.is_claiming(node) and not reason:
             is_running = get_reported_resource(context, node).state == "started"
@@ -145,15 +143,12 @@ def _explain_no_takeover(context: RuleContext, readiness: Readiness) -> list[str
 def suggest_remediation(context: RuleContext, findings: Ec2Findings) -> dict[str, Any]:
     """Return the API request that operators should send during an outage.
 
-    The request omits the cluster ID. The action is "resume" or "failover" if that would end the
-    outage, and "status" if Pacemaker is recovering the service or waiting to do so. Otherwise it is
-    "doctor", which runs diagnostics.
+    The request omits the cluster ID. The action is "failover" if that would end the outage, and
+    "status" if Pacemaker is recovering the service or waiting to do so. Otherwise it is "doctor",
+    which runs diagnostics.
     """
     is_ip_misplaced = find_address_outage(context, findings) is not None
     standbys = list_standby_nodes(context)
-    is_ip_requested = any(_is_requesting_ip(context, node) for node in standbys)
-    if context.is_paused and (is_ip_misplaced or is_ip_requested):
-        return {"action": "resume"}
     if wait := find_outage_wait(context, findings):
         return {"action": "doctor" if wait.stage in STUCK_STAGES else "status"}
     nodes = [*standbys, context.holder] if context.holder else standbys
@@ -244,8 +239,8 @@ def find_outage_repair(
     if wait := find_outage_wait(context, findings):
         return _find_fencing_repair(wait)
     nodes = [context.holder] if context.holder else []
-    # A repaired standby node would not get the IP during a pause, or while the IP is misplaced.
-    if not (context.is_paused or find_address_outage(context, findings)):
+    # A repaired standby node would not get the IP while the IP is misplaced.
+    if not find_address_outage(context, findings):
         nodes += [n for n in list_standby_nodes(context) if not context.ineligible_reason(n)]
     if "target" in remediation:
         # The target can serve soon, so do not wait for a boot or change any other standby node.

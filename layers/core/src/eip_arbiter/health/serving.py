@@ -64,7 +64,7 @@ def _has_ip_without_grant(context: RuleContext, node: Node) -> bool:
     """Return True if both the service and the IP might be on this standby node.
 
     An operator might have moved both manually. Another resource agent moves the IP with each start,
-    even if the arbiter does not record the move, as during a pause.
+    even if the arbiter does not record the move.
     """
     report, address = node.report, context.address
     if report is None:

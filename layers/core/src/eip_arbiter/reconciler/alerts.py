@@ -31,11 +31,6 @@ from eip_arbiter.health.readiness import unreachable_reason
 from eip_arbiter.health.waits import STUCK_STAGES
 from eip_arbiter.text import format_duration, format_time
 
-RECOVERY_ACTIONS = ("failover", "resume")
-"""The operator actions that can end an outage.
-
-An open alert is sent again when its remediation changes from another action to one of these.
-"""
 FLAP_THRESHOLD = 3
 """The number of occurrences, each within an hour of the last, that mark a problem as flapping.
 
@@ -141,7 +136,7 @@ def _update_active_problem(
         return alert, None
     duration_ms = now_ms - problem.since_ms
     is_flapping = _is_flapping(alert)
-    is_recoverable = problem.remediation["action"] in RECOVERY_ACTIONS
+    is_recoverable = problem.remediation["action"] == "failover"
     stages = alert.reported_stages if alert.notified_severity else ()
     is_new_stage = problem.wait_stage not in ("", *stages)
     stages += (problem.wait_stage,) if is_new_stage else ()
@@ -149,7 +144,7 @@ def _update_active_problem(
         # The alert is already open, so it is sent again only if the situation has changed.
         # `SEVERITIES` lists the most severe level first.
         is_worse = SEVERITIES.index(problem.severity) < SEVERITIES.index(alert.notified_severity)
-        was_recoverable = previous.problem.remediation["action"] in RECOVERY_ACTIONS
+        was_recoverable = previous.problem.remediation["action"] == "failover"
         has_returned = alert.notified_at_ms < problem.since_ms and duration_ms >= REALERT_DELAY_MS
         is_due = is_worse or has_returned or (is_recoverable and not was_recoverable)
         # An outage can be alerted before an agent has found its cause.

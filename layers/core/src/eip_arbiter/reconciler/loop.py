@@ -236,9 +236,9 @@ def repair_drift(arbiter: Arbiter, state: ClusterState, associations: Associatio
         location = describe_wrong_location(context, associations)
         if not location or not context.holder or context.is_moving or address.is_location_assumed:
             continue
-        # Leave the address alone if an operator has paused the cluster, or if another resource
-        # agent, such as awseip, might be moving the address on purpose.
-        if context.is_paused or is_moved_externally(context.holder, resource):
+        # Leave the address alone if another resource agent, such as awseip, might be moving the
+        # address on purpose.
+        if is_moved_externally(context.holder, resource):
             continue
         actual = associations.get(address.allocation_id)
         is_on_holder = actual and actual.interface_id == context.holder.interface_id

@@ -50,10 +50,6 @@ def check_arbiter_state(
 ) -> Iterator[Finding]:
     """Check the arbiter's records of the floating IPs, this instance and the other nodes."""
     yield from check_addresses(status, settings, instance_id)
-    if status.paused_until_ms > time.time() * 1000:
-        until = time.strftime("%Y-%m-%d %H:%M:%SZ", time.gmtime(status.paused_until_ms / 1000))
-        message = f"automatic failover of {settings.cluster_id} is paused until {until}"
-        yield warning("Pause", message, f"Run: eip-arbiter resume {settings.cluster_id}")
     node = status.node(instance_id)
     if node.tag_errors:
         yield warning("Tags", f"{instance_id}: {node.tag_errors}", "Correct the instance's tags.")
