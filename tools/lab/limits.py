@@ -36,56 +36,56 @@ class Limit(Enum):
 
     Attributes:
         seconds: The duration.
-        phrase: The words that document it, with `{}` in place of the number.
+        description: What the number means.
     """
 
-    def __init__(self, seconds: float, phrase: str) -> None:
-        self.seconds, self.phrase = seconds, phrase
+    def __init__(self, seconds: float, description: str) -> None:
+        self.seconds, self.description = seconds, description
 
     # The product's default settings.
-    HEARTBEAT = 10, "In steady state, a node reports every {} s"
-    FAST_REPORT = 1, "every {} s while a peer is unreachable"
-    CLAIM_REPORT = 0.25, "every {} s while waiting for the IP"
-    RESPONSE = 3, "the active node does not report for {} s"
-    LONGEST_RESPONSE = 5, "waiting up to {} s for the active node"
-    MOVE_DEADLINE = 10, "a move's deadline ({} s)"
-    EC2_CALL = 7, "one EC2 call ({} s)"
-    CLAIM_MARGIN = 2, "twice the report interval plus {} s"
-    LATE_REPORT = 30, "A report that EventBridge delays by more than {} s"
-    UNCONFIRMED_START = 5, "counts as a request for {} s"
-    UNANSWERED_CLAIM = 9, "whose reports have not been recorded for more than {} s"
-    START_RESERVE = 3, "at least {} s before the timeout"
-    PATH_RECONNECT = 3, "reaches AWS again within {} s after that path returns"
-    REPORT_DURING_MOVE = 3, "not counting those from the first {} s"
-    FIRST_METADATA_READ = 1.5, "A start needs up to {} s for its first read"
-    CLAIM_GAP = 5, "counts as new after a gap of {} s"
-    PATH_CUT = 20, "waits up to {} s for a report"
+    HEARTBEAT = 10, "the report interval in steady state"
+    FAST_REPORT = 1, "the report interval while a peer is unreachable"
+    CLAIM_REPORT = 0.25, "the report interval while a node waits for the IP"
+    RESPONSE = 3, "how long the active node has to respond to another node's claim"
+    LONGEST_RESPONSE = 5, "the longest response time that a run may configure"
+    MOVE_DEADLINE = 10, "the deadline of a move, after which the arbiter may retry it"
+    EC2_CALL = 7, "the timeout of one EC2 call"
+    CLAIM_MARGIN = 2, "a claim is valid for twice the report interval plus this margin"
+    LATE_REPORT = 30, "a report that is delayed for longer counts from when it was sent"
+    UNCONFIRMED_START = 5, "how long a start counts as a claim if Pacemaker is unreadable"
+    UNANSWERED_CLAIM = 9, "a node relies on metadata if no report is recorded for this long"
+    START_RESERVE = 3, "the IP arrives at least this long before a start's timeout"
+    PATH_RECONNECT = 3, "an agent reaches AWS this soon after its network path returns"
+    REPORT_DURING_MOVE = 3, "reports this soon after a grant may predate the move"
+    FIRST_METADATA_READ = 1.5, "the time until a start first reads instance metadata"
+    CLAIM_GAP = 5, "a claim counts as new after a gap of this length"
+    PATH_CUT = 20, "the wait for a report after a move interrupts a node's path to AWS"
 
     # Availability.
-    START = 5, "one report interval plus {} s for a stop, a start and the move"
-    SERVICE_DURING_FAULTS = 30, "a node serves within {} s of the most recent fault"
-    SERVICE_AFTER_MERGE = 30, "runs on the node that has the IP within {} s"
-    TAKEOVER = 14, "the IP moves within {} s of the failure"
-    FAILOVER_REQUEST = 15, "The target serves within {} s"
-    LOST_IP_STOP = 60, "stops the service there within {} s"
-    MOVE_AFTER_GRANT = 22, "EC2 moves the IP within {} s"
-    ROUTES_AGREE = 10, "route tables agree within {} s"
-    HEALTHY_IN_LAB = 120, "is fully healthy within {} s after one or two faults"
-    HEALTHY = 300, "and within {} s after any sequence of faults"
+    START = 5, "the time for a stop, a start and the move"
+    SERVICE_DURING_FAULTS = 30, "a node serves this soon after the most recent fault"
+    SERVICE_AFTER_MERGE = 30, "the node that has the IP serves this soon after a merge"
+    TAKEOVER = 14, "the IP moves this soon after the active node fails"
+    FAILOVER_REQUEST = 15, "the target of a failover request serves within this time"
+    LOST_IP_STOP = 60, "a node stops the service this soon after it loses the IP"
+    MOVE_AFTER_GRANT = 22, "EC2 moves the IP this soon after a grant"
+    ROUTES_AGREE = 10, "an overlay IP's routes agree this soon after a move or a fault"
+    HEALTHY_IN_LAB = 120, "the cluster is healthy this soon after one or two faults"
+    HEALTHY = 300, "the cluster is healthy this soon after any sequence of faults"
 
     # Alerts.
-    DOWN_ALERT = 30, "DOWN is sent within {} s"
-    DOWN_ALERT_IN_RECOVERY = 120, "within {} s while Pacemaker runs an operation"
-    UNCONFIRMED_DOWN_ALERT = 90, "An unconfirmed DOWN is sent within {} s"
-    SWITCHOVER_WITHOUT_DOWN = 120, "is not DOWN in the first {} s"
-    STATUS_IN_OUTAGE = 30, "The status is never ok more than {} s into the outage"
-    DOWN_RESOLUTION = 30, "DOWN resolves within {} s"
+    DOWN_ALERT = 30, "DOWN is sent this soon after an outage becomes visible"
+    DOWN_ALERT_IN_RECOVERY = 120, "the limit for DOWN while Pacemaker runs an operation"
+    UNCONFIRMED_DOWN_ALERT = 90, "the limit for DOWN if no node reports Pacemaker's state"
+    SWITCHOVER_WITHOUT_DOWN = 120, "how long a switchover may hang before it counts as DOWN"
+    STATUS_IN_OUTAGE = 30, "how long the status may remain ok during an outage"
+    DOWN_RESOLUTION = 30, "DOWN resolves this soon after the service returns"
 
     # Bounds on what nodes and the arbiter keep doing.
-    UNTAGGED_NODE = 120, "whose cluster tag was removed more than {} s ago"
-    STARTING = 90, "reports a resource as starting for at most {} s"
-    URGENT_CLAIM = 60, "(for at most {} s)"
-    CLAIM_BESIDE_ACTIVE_NODE = 40, "a healthy, reachable peer's IP for at most {} s"
+    UNTAGGED_NODE = 120, "an instance gets no IP this long after its cluster tag was removed"
+    STARTING = 90, "how long a node may report a resource as starting"
+    URGENT_CLAIM = 60, "how long a node may report at the interval for claims"
+    CLAIM_BESIDE_ACTIVE_NODE = 40, "how long a node may claim a healthy, reachable peer's IP"
 
 
 @unique
@@ -94,16 +94,16 @@ class RateLimit(Enum):
 
     Attributes:
         per_minute: The count.
-        phrase: The words that document it, with `{}` in place of the number.
+        description: What the number means.
     """
 
-    def __init__(self, per_minute: int, phrase: str) -> None:
-        self.per_minute, self.phrase = per_minute, phrase
+    def __init__(self, per_minute: int, description: str) -> None:
+        self.per_minute, self.description = per_minute, description
 
-    EC2_CHANGES = 30, "at most {} calls of each kind to change an IP"
-    EC2_LOOKUPS = 60, "{} calls to locate it"
-    EC2_DESCRIPTIONS = 30, "{} calls to describe a cluster or an instance"
-    ALERTS = 10, "at most {} notifications of one kind"
+    EC2_CHANGES = 30, "calls of each kind that change an IP"
+    EC2_LOOKUPS = 60, "calls that locate an IP"
+    EC2_DESCRIPTIONS = 30, "calls that describe a cluster or an instance"
+    ALERTS = 10, "notifications of one kind for an IP"
 
 
 @dataclass(frozen=True)
@@ -114,13 +114,11 @@ class Terms:
         suites: The runs whose checks grant the allowance.
         seconds: Its limit. None if it lasts as long as its condition.
         reason: Why a correct product needs it.
-        phrase: The words that document it, with `{}` in place of the limit.
     """
 
     suites: Suite
     seconds: float | None
     reason: str
-    phrase: str
 
 
 @unique
@@ -132,274 +130,222 @@ class Allowance(Enum):
     FIRST_REPORT = Terms(
         _SIM, 12,
         "a new table found the IP on a dead node and waits for that node's first report",
-        "the arbiter waits {} s for that node's first report",
     )
     PENDING_REQUEST = Terms(
         _SIM, 30,
         "a failover request is pending while the service is healthy on the old node",
-        "The request can stay pending for {} s",
     )
     REQUEST_BAN = Terms(
         _SIM, 10,
         "the ban that a failover request placed on the old node has not been removed",
-        "another agent removes its ban within {} s",
     )
     REUSED_REPORT_NUMBER = Terms(
         _SIM, 10,
         "the agent must first read that another process used its report numbers",
-        "the agent needs {} s to notice",
     )
     NEW_ACTIVE_NODE = Terms(
         _SIM, 12,
         "a start waits this long for a new active node that has not reported since its move",
-        "The next failover waits {} s",
     )
     REFUSED_START = Terms(
         _SIM, 10,
         "a refused start bans its node until the active node has been silent this long",
-        "stays banned until the active node has been silent for {} s",
     )
     DRIFT_REPAIR = Terms(
         _SIM, 15,
         "the metadata service lags, so a misplaced Elastic IP is noticed late",
-        "An Elastic IP returns after {} s",
     )
     ROUTE_REPAIR = Terms(
         _SIM, 60,
         "only the reconciler sees a wrong route; granted once, and again per overlay IP",
-        "{} s, plus 60 s for each overlay IP",
     )
     ROUTE_VISIBILITY = Terms(
         _SIM, 4,
         "the move of an overlay IP ends only when EC2 describes the new routes",
-        "EC2 needs {} s to show the new routes",
     )
     TAG_REFRESH = Terms(
         _SIM, 65,
         "the reconciler reads corrected tags once a minute",
-        "A corrected tag takes effect within {} s",
     )
     MANUAL_REPAIR = Terms(
         _SIM, 65,
         "an operator freed the IP or terminated dead nodes, and the reconciler must see that",
-        "The arbiter notices either repair within {} s",
     )
     MOVE_CUTS_PATH = Terms(
         _SIM, 20,
         "the failover's own move interrupted the new active node's only path to AWS",
-        "the failover can take {} s longer",
     )
     NEW_PUBLIC_ADDRESS = Terms(
         _LAB, None,
         "a node whose only path to AWS was the Elastic IP waits for a new public address",
-        "cannot take over again until EC2 assigns it a new public address",
     )
     GROUP_ORDER = Terms(
         _LAB, 5,
         "Pacemaker starts the IPs of a group in sequence; granted for each earlier IP",
-        "Each further IP in a Pacemaker group follows within {} s",
     )
     REQUEST_DURING_FAULTS = Terms(
         _SIM, 30,
         "another fault delays a failover request",
-        "if there was another fault in the {} s before the request",
     )
     REQUEST_AFTER_MOVE = Terms(
         _SIM, None,
         "the requested move is done, but it may interrupt the target's only path to AWS",
-        "the service is still starting",
     )
 
     # Checks that are suspended while a fault is in effect.
     AWS_FAULT = Terms(
         _BOTH, None,
         "an AWS service failed, or EC2 refused or throttled the move",
-        "while an AWS service fails, or EC2 refuses or throttles the move",
     )
     NODE_UNREACHABLE = Terms(
         _BOTH, None,
         "the node's reports cannot reach the arbiter, or its agent or Pacemaker is not working",
-        "to a node that cannot reach AWS, or whose agent or Pacemaker is not working",
     )
     REQUEST_PENDING = Terms(
         _SIM, None,
         "an operator has a failover request pending",
-        "while a failover request is pending",
     )
     AGENT_STARTING = Terms(
         _SIM, None,
         "the agent has not yet read Pacemaker's state or the table",
-        "until a restarted agent has read Pacemaker's state and the table",
     )
     RECENT_FAULT = Terms(
         _SIM, 15,
         "a recent fault or start may still delay the reports of a node",
-        "Reports can be missing for {} s after a fault",
     )
     RECONNECT = Terms(
         _LAB, 5,
         "calls that began during a fault must time out before the node reports again",
-        "needs {} s to reconnect",
     )
     RECENT_OUTAGE = Terms(
         _SIM, 10,
         "a node that could not reach AWS may not have read the table or reported a stop yet",
-        "and {} s to catch up",
     )
     AFTER_PARTITION = Terms(
         _LAB, 20,
         "a start that began during a partition continues after the partition ends",
-        "A start that began during a partition can still move the IP for {} s",
     )
 
     # Moves away from a node that still runs the service.
     INSTANCE_STOPPING = Terms(
         _SIM, None,
         "EC2 reported the active node as stopping",
-        "A node that EC2 reports as stopping can lose the IP immediately",
     )
     CLOCK_ERROR = Terms(
         _SIM, None,
         "the clocks of Lambda's environments differ or were set",
-        "Clock skew in Lambda can shorten the wait",
     )
     EVENT_TIMESTAMP = Terms(
         _SIM, 1,
         "EventBridge timestamps have whole seconds",
-        "EventBridge timestamps add an error of up to {} s",
     )
     RECENT_LINK_CHANGE = Terms(
         _SIM, 30,
         "a report can describe a link that has since come back",
-        "A link that came back less than {} s ago",
     )
     STALE_VIEW = Terms(
         _SIM, 6,
         "the agent sees another resource agent's start at its next poll",
-        "can be {} s old if a Pacemaker command hangs",
     )
 
     # More than one move for a fault.
     UNREPORTED_START = Terms(
         _SIM, 2,
         "the service started, without a claim, just after its node reported it as stopped",
-        "for {} s after the node reported the service as stopped",
     )
     PACEMAKER_MOVE = Terms(
         _SIM, 60,
         "the IP followed a healthy service that Pacemaker itself stopped",
-        "Pacemaker stopped a healthy service in the last {} s",
     )
     MOVE_AFTER_PATH_CUT = Terms(
         _SIM, None,
-        "an earlier move interrupted a node's only path to AWS",
         "an earlier move interrupted a node's only path to AWS",
     )
     DELAYED_CLAIM = Terms(
         _SIM, None,
         "a delayed report gave the IP to a node that had died since",
-        "a delayed report gave the IP to a node that has died since",
     )
     COMPOUND_FAULT = Terms(
         _SIM, None,
         "the injected fault consists of several faults",
-        "the fault has several stages",
     )
     LATE_GRANT = Terms(
         _SIM, 3,
         "a start that gets the IP just before its timeout fails, and the IP moves on",
-        "a start got the IP in the last {} s before its timeout",
     )
     MOVE_IN_PROGRESS = Terms(
         _SIM, 2,
         "a start gave up while the move to its node was still in progress",
-        "A normal move takes up to {} s",
     )
 
     # A start or a monitor that disagrees with the table.
     GRANT_JUST_LOST = Terms(
         _BOTH, 3,
         "the IP moved on while the start was returning its result",
-        "The node had the IP less than {} s ago",
     )
     FROZEN_START = Terms(
         _BOTH, 5,
         "the node had the IP and froze during the start, which then ends with outdated data",
-        "the start ends within {} s after the node resumes",
     )
     METADATA_LAG = Terms(
         _BOTH, 10,
         "the metadata service still shows where the IP was before",
-        "metadata lags by at most {} s",
     )
     IP_MOVED_EXTERNALLY = Terms(
         _SIM, 60,
         "an operator or a late call put the IP on the node, and the metadata service shows it",
-        "put the IP on the node in the last {} s",
     )
     REPLACED_TABLE_RESPONSE = Terms(
         _SIM, 9,
         "a running invocation still responds from a table that was replaced",
-        "The table was replaced less than {} s ago",
     )
     MONITOR_RESULT = Terms(
         _LAB, 1,
         "the agent reports a failed operation before Pacemaker logs it",
-        "up to {} s before Pacemaker logs the failure",
     )
 
     # EC2 calls that are late or redundant.
     LATE_ASSOCIATION = Terms(
         _SIM, 6,
         "EC2 took longer than this to apply an association, which undid a newer move",
-        "an association more than {} s late",
     )
     LATE_DISASSOCIATION = Terms(
         _SIM, 8,
         "EC2 took longer than this to apply a disassociation, which undid a newer move",
-        "a disassociation more than {} s late",
     )
     REPLACED_TABLE_CALL = Terms(
         _SIM, None,
         "the EC2 call was in progress when the table was replaced",
-        "a call from before the table was replaced",
     )
     STALE_DESCRIPTION = Terms(
         _SIM, 10,
         "EC2 still describes the previous location; granted twice for a route repair",
-        "EC2 can describe the previous location of an IP for {} s",
     )
     REDUNDANT_REPAIR = Terms(
         _SIM, 75,
         "after an AWS fault, the arbiter may repair an IP that is in place",
-        "for {} s after an AWS fault",
     )
     REPAIR_AFTER_FREEZE = Terms(
         _SIM, None,
         "a node that was frozen since its move reports an outdated metadata reading",
-        "after the active node was frozen",
     )
     CALL_START = Terms(
         _SIM, 0.5,
         "the function needs a moment between its deadline check and the EC2 call",
-        "A call can begin {} s after the arbiter checked the deadline",
     )
 
     # The test machine. These do not apply to the product.
     SLOW_DELIVERY = Terms(
         _LAB, 3,
         "the AWS emulator delivers events slowly on a busy machine",
-        "The AWS emulator may take {} s to deliver a report",
     )
     INJECTED_DELAY = Terms(
         _LAB, 5,
         "the run delays events on purpose",
-        "{} s more in a run that delays events",
     )
     LAB_STALL = Terms(
         _LAB, None,
         "the lab's own process stalled, so the AWS emulator did not respond",
-        "Time during which the lab's own process stalled does not count",
     )
     # fmt: on
 
