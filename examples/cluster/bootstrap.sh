@@ -189,9 +189,10 @@ try:
         settings,
         region=settings.region or identity.region,
         domain=settings.domain or identity.domain,
-        read_seconds=10.0,
     )
-    endpoint = ServiceClient("secretsmanager", "1.1", settings, credentials, AwsClock())
+    endpoint = ServiceClient(
+        "secretsmanager", "1.1", settings, credentials, AwsClock(), read_seconds=10.0
+    )
     response = endpoint.call("secretsmanager.GetSecretValue", {"SecretId": sys.argv[2]})
 except AwsError as error:
     sys.exit(f"example-cluster-bootstrap: the cluster's key cannot be read: {error}")

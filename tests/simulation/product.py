@@ -41,6 +41,7 @@ from eip_agent.pacemaker.crm_mon import UNREACHABLE_SUFFIX
 from eip_agent.pacemaker.tasks import PacemakerEnvironment
 from eip_agent.runtime_files import Files
 from eip_agent.system import QUERY_TIMEOUT_SECONDS, CommandError, CommandResult, System
+from eip_agent.timing import READ_TIMEOUT_SECONDS
 from eip_arbiter.api.handler import ApiHandler
 from eip_arbiter.api.requests import Dependencies
 from eip_arbiter.arbitration.arbiter import Arbiter

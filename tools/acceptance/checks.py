@@ -209,7 +209,7 @@ CHECKS: Mapping[str, Check] = {
     "metadata_lag": Check(
         "How long does instance metadata take to show that an Elastic IP moved?", "less than 45 s",
         "Nodes report drift although the address is in the right place. "
-        "See metadata_lag_seconds under Recommended settings."),
+        "The agent's constant METADATA_LAG_SECONDS is too small. Please open an issue."),
     "metadata_availability": Check(
         "Is instance metadata available while the node has no public IPv4 address?",
         "yes, for every request", f"The resource takes longer to start. {_SEND_REPORT}"),

@@ -15,7 +15,6 @@ from typing import Any
 from tools.acceptance.checks import Result, pass_if
 from tools.acceptance.recommendations import (
     EC2_READ_SECONDS,
-    METADATA_LAG_SECONDS,
     START_TIMEOUT_SECONDS,
     require_valid_setting,
 )
@@ -25,6 +24,8 @@ MAX_DESCRIBE_ADDRESSES_LAG = 60
 """The reconciler ignores an address for this long after a move."""
 MAX_DESCRIBE_ROUTES_LAG = 15
 """The arbiter trusts DescribeRouteTables this long after a move."""
+MAX_METADATA_LAG = 45
+"""The agent assumes that instance metadata shows a move within this time."""
 MAX_ROUTE_TRAFFIC_LAG = 2.0
 """The arbiter assumes that a route applies when the call returns. This allows for clock skew."""
 MAX_ASSOCIATE_OUTAGE = 20.0
@@ -126,10 +127,10 @@ def evaluate_metadata_lag(
         f"after association: {_format_time(associate, waited[0])}; "
         f"after disassociation: {_format_time(disassociate, waited[1])}"
     )
-    passed = _is_below(_find_longest([associate, disassociate]), METADATA_LAG_SECONDS)
+    passed = _is_below(_find_longest([associate, disassociate]), MAX_METADATA_LAG)
     values = {"associate": associate, "disassociate": disassociate}
     waits = {"associate": waited[0], "disassociate": waited[1]}
-    return require_valid_setting(Result("metadata_lag", message, pass_if(passed), values, waits))
+    return Result("metadata_lag", message, pass_if(passed), values, waits)
 
 
 def evaluate_metadata_availability(requests: int, failures: int, outage_seconds: float) -> Result:

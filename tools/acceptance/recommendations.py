@@ -11,7 +11,6 @@ from tools.acceptance.validation import validate_setting
 
 # The product's defaults. A test verifies that these copies are current.
 EC2_READ_SECONDS = 5
-METADATA_LAG_SECONDS = 45
 START_TIMEOUT_SECONDS = 60
 
 _NO_VALID_VALUE = "No valid value is large enough for this account. Please open an issue."
@@ -34,31 +33,27 @@ class _Formula:
     Attributes:
         step: The value is rounded up to a multiple of this.
         check_ids: The checks that measure the time.
-        keys: The entries of `Result.values` that contain the time.
+        key: The entry of `Result.values` that contains the time.
     """
 
     name: str
     default: int
     step: int
     check_ids: tuple[str, ...]
-    keys: tuple[str, ...]
-    margin: int = 0
+    key: str
+    margin: int
     factor: int = 2
 
 
 _FORMULAS = (
     # The arbiter retries a call that times out, so the timeout need not cover the slowest call.
     _Formula(
-        "EC2_READ_SECONDS", EC2_READ_SECONDS, step=1, factor=1, margin=1, keys=("median",),
+        "EC2_READ_SECONDS", EC2_READ_SECONDS, step=1, factor=1, margin=1, key="median",
         check_ids=("associate", "associate_node", "dry_run_time", "replace_route"),
     ),
     _Formula(
-        "metadata_lag_seconds", METADATA_LAG_SECONDS, step=5,
-        check_ids=("metadata_lag",), keys=("associate", "disassociate"),
-    ),
-    _Formula(
         "start timeout", START_TIMEOUT_SECONDS, step=10, margin=20,
-        check_ids=("ipv4_outage",), keys=("associate",),
+        check_ids=("ipv4_outage",), key="associate",
     ),
 )  # fmt: skip
 
@@ -88,18 +83,19 @@ def _recommend(formula: _Formula, results: Mapping[str, Result]) -> Recommendati
         status = relevant[0].status if relevant else "skipped"
         reason = f"Not measured (`{formula.check_ids[0]}`: {status})."
         return Recommendation(formula.name, formula.default, None, reason)
-    slowest = max(measured, key=lambda result: max(result.values[key] or 0 for key in formula.keys))
-    timeouts = [slowest.waited[key] for key in formula.keys if slowest.values[key] is None]
-    longest = max([slowest.values[key] or 0.0 for key in formula.keys] + timeouts)
+    slowest = max(measured, key=lambda result: result.values[formula.key] or 0)
+    longest = slowest.values[formula.key]
+    if longest is None:
+        waited = slowest.waited[formula.key]
+        minimum = formula.factor * waited + formula.margin
+        reason = f"Must exceed {minimum:.0f} s: `{slowest.id}` timed out at {waited:.0f} s. "
+        reason += "The exact value is unknown. Please open an issue."
+        return Recommendation(formula.name, formula.default, None, reason)
     minimum = formula.factor * longest + formula.margin
     value = max(formula.default, math.ceil(minimum / formula.step) * formula.step)
     error = validate_setting(formula.name, value)
-    if timeouts:
-        reason = f"Must exceed {minimum:.0f} s: `{slowest.id}` timed out at {max(timeouts):.0f} s. "
-        reason += _NO_VALID_VALUE if error else "The exact value is unknown. Please open an issue."
-        return Recommendation(formula.name, formula.default, None, reason)
     reason = f"Must cover {'twice ' if formula.factor > 1 else ''}{longest:.2f} s (`{slowest.id}`)"
-    reason += f" plus {formula.margin} s." if formula.margin else "."
+    reason += f" plus {formula.margin} s."
     if error:
         reason += f" The value {value} is invalid: {error}. {_NO_VALID_VALUE}"
     return Recommendation(formula.name, formula.default, None if error else value, reason)

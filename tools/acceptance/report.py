@@ -22,7 +22,7 @@ _SHARING_NOTE = (
 )
 _SETTINGS_NOTE = (
     "All values are in seconds. Set `EC2_READ_SECONDS` in `layers/core/src/eip_arbiter/config.py`, "
-    "`metadata_lag_seconds` in `/etc/eip-agent/eip-agent.conf`, and `start timeout` with "
+    "and `start timeout` with "
     "`pcs resource update eip op start timeout=VALUE`."
 )
 _REDACTIONS = (

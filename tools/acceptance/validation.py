@@ -1,4 +1,4 @@
-"""Validation of recommended settings against the limits of the arbiter and the agent.
+"""Validation of recommended settings against the limits of the arbiter.
 
 The measurements use no product code. The recommendations do, because the report must not recommend
 a value that the product would reject.
@@ -6,16 +6,14 @@ a value that the product would reject.
 
 from __future__ import annotations
 
-import os
 import sys
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-_SOURCE_DIRS = ("layers/contract/src", "layers/core/src", "node_agent/src")
+_SOURCE_DIRS = ("layers/contract/src", "layers/core/src")
 sys.path[:0] = [str(ROOT / directory) for directory in _SOURCE_DIRS]
 
-import eip_agent.config as agent  # noqa: E402 - sys.path must be set first
-import eip_arbiter.config as arbiter  # noqa: E402
+import eip_arbiter.config as arbiter  # noqa: E402 - sys.path must be set first
 from eip_arbiter.decision.models import Policy  # noqa: E402
 
 
@@ -23,21 +21,13 @@ def validate_setting(name: str, value: int) -> str | None:
     """Return the reason why the product would reject a value, or None if the value is valid.
 
     Args:
-        name: `EC2_READ_SECONDS`, Pacemaker's `start timeout`, or an agent setting.
-        value: The proposed value. All other settings keep their defaults.
+        name: `EC2_READ_SECONDS` or Pacemaker's `start timeout`.
+        value: The proposed value.
     """
-    if name == "EC2_READ_SECONDS":
-        call_ms = arbiter.EC2_CALL_MS + 1000 * (value - arbiter.EC2_READ_SECONDS)
-        timeout_ms = Policy().function_timeout_ms
-        if call_ms < timeout_ms:
-            return None
-        return f"one EC2 call ({call_ms} ms) must be below the function timeout ({timeout_ms} ms)"
     if name == "start timeout":
         return None  # Recommendations are never below the default, and Pacemaker has no maximum.
-    settings = dict.fromkeys(("cluster_id", "bus", "table", "node_name"), "any") | {name: value}
-    environment = {agent.ENVIRONMENT_PREFIX + key.upper(): str(settings[key]) for key in settings}
-    try:
-        agent.load_settings(os.devnull, environment)
-    except agent.SettingsError as error:
-        return str(error).removeprefix(f"{os.devnull}: ")
-    return None
+    call_ms = arbiter.EC2_CALL_MS + 1000 * (value - arbiter.EC2_READ_SECONDS)
+    timeout_ms = Policy().function_timeout_ms
+    if call_ms < timeout_ms:
+        return None
+    return f"one EC2 call ({call_ms} ms) must be below the function timeout ({timeout_ms} ms)"

@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from eip_agent.config import Settings
+from eip_agent.timing import STATUS_POLL_SECONDS
 
 from tools.bench import EC2_SECONDS
 from tools.bench.footprint import measure_footprint, measure_report_delays
@@ -57,13 +57,11 @@ class Job:
         variant: The solution, as a variant of the lab's `peers` suite.
         measure: Takes the cluster and the number of runs, and yields the samples.
         token_ms: Corosync's token timeout.
-        status_seconds: The agent's setting of this name, or None for its default.
     """
 
     variant: str
     measure: Callable[[SolutionContext, int], Measurements]
     token_ms: int = 3000
-    status_seconds: float | None = None
 
 
 def _run_scenario(context: SolutionContext, name: str, phase: float = 0.5) -> dict[str, Any]:
@@ -127,17 +125,15 @@ def _measure_overlay_ip(context: SolutionContext, runs: int) -> Measurements:
             yield f"{name}/overlay", _run_scenario(context, name, phase)
 
 
-def _measure_operator_failover(
-    key: str, status_seconds: float, context: SolutionContext, runs: int
-) -> Measurements:
+def _measure_operator_failover(context: SolutionContext, runs: int) -> Measurements:
     for phase in list_phases(runs):
         context.prepare()
         time.sleep(_OPERATOR_REST_SECONDS)
-        wait_for_poll_phase(context, phase, status_seconds)
+        wait_for_poll_phase(context, phase, STATUS_POLL_SECONDS)
         context.announce_fault("An operator requests a failover")
         if error := fail_over(context.aws, context.standby):
             raise ClusterError(error)
-        yield key, {"address_seconds": round(measure_takeover(context), 4)}
+        yield "operator", {"address_seconds": round(measure_takeover(context), 4)}
 
 
 def _measure_agent(context: SolutionContext, runs: int) -> Measurements:
@@ -163,12 +159,7 @@ BENCHMARKS = {
     "power-loss": [Job(variant, _measure_power_loss) for variant in _ALL_VARIANTS],
     "short-token": [Job(variant, _measure_short_token, token_ms=1000) for variant in _ALL_VARIANTS],
     "agent": [Job("eip-arbiter", _measure_agent)],
-    "operator": [
-        Job(
-            "eip-arbiter", partial(_measure_operator_failover, "operator", Settings.status_seconds)
-        ),
-        Job("eip-arbiter", partial(_measure_operator_failover, "operator/2s", 2), status_seconds=2),
-    ],
+    "operator": [Job("eip-arbiter", _measure_operator_failover)],
     "overlay-ip": [Job(variant, _measure_overlay_ip) for variant in OVERLAY_VARIANTS],
     "elastic-ip-faults": [
         Job(variant, partial(_measure_fault, "offline-power-loss"))
@@ -180,7 +171,7 @@ BENCHMARKS = {
         for variant in OVERLAY_VARIANTS
     ],
 }
-CONCURRENT_BENCHMARKS = ("operator", "elastic-ip-faults", "overlay-ip-faults")
+CONCURRENT_BENCHMARKS = ("elastic-ip-faults", "overlay-ip-faults")
 """The jobs of these benchmarks mostly wait, so they share the machine. All others run alone."""
 
 
@@ -194,9 +185,8 @@ def main() -> None:
     args = parser.parse_args()
     sandbox.ensure_inside()
     job = BENCHMARKS[args.benchmark][args.job]
-    settings = {"status_seconds": str(job.status_seconds)} if job.status_seconds else {}
     samples: Samples = {}
-    with start_cluster(job.variant, Options(token_ms=job.token_ms), **settings) as context:
+    with start_cluster(job.variant, Options(token_ms=job.token_ms)) as context:
         context.prepare()
         context.aws.latencies = replace(
             context.aws.latencies, associate_seconds=(EC2_SECONDS,), other_move_seconds=EC2_SECONDS

@@ -91,9 +91,8 @@ link. EIP Arbiter's runs therefore start when the links are 15 s old.
 ### Operator failover
 
 The time counts from the API call on an idle cluster. Requests arrive at evenly
-spread points between two status polls of the target's agent. A lower `status_seconds` shortens the
-wait for the next poll, but costs more DynamoDB reads and idle CPU. The goal is a planned stop's
-median plus 1.5 s. The two clusters run at the same time.
+spread points between two status polls of the target's agent. The goal is a planned stop's median
+plus 1.5 s.
 
 {operator}
 

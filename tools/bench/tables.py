@@ -56,10 +56,12 @@ TABLES = {
     ],
     "short-token": _build_failover_rows("Power loss, 1000 ms token", "power-loss/token-1000"),
     "operator": [
-        Row(label, scenario, "address_seconds", margin=1.5, baseline=("planned-stop", ARBITER))
-        for label, scenario in (
-            ("Default settings: IP moved", "operator"),
-            ("`status_seconds = 2`: IP moved", "operator/2s"),
+        Row(
+            "IP moved",
+            "operator",
+            "address_seconds",
+            margin=1.5,
+            baseline=("planned-stop", ARBITER),
         )
     ],
     "overlay-ip": [

@@ -48,5 +48,5 @@ def _list_agent_settings() -> Iterator[Row]:
 
 
 def _format_default(value: object) -> str:
-    text = " ".join(value) if isinstance(value, tuple) else str(value).removesuffix(".0")
+    text = " ".join(value) if isinstance(value, tuple) else str(value)
     return f"`{text}`" if text else "unset"

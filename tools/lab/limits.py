@@ -42,7 +42,7 @@ class Limit(Enum):
     def __init__(self, seconds: float, description: str) -> None:
         self.seconds, self.description = seconds, description
 
-    # The product's default settings.
+    # The product's intervals and timeouts.
     HEARTBEAT = 10, "the report interval in steady state"
     FAST_REPORT = 1, "the report interval while a peer is unreachable"
     CLAIM_REPORT = 0.25, "the report interval while a node waits for the IP"

@@ -165,12 +165,9 @@ class EipArbiter(Solution):
     is_baseline = False
     needs_cleanup = False
 
-    def __init__(self, **settings: str) -> None:
-        self._settings = settings
-
     def install(self, environment: Environment) -> None:
-        """Install the agents with their settings, and create the alert and the resource."""
-        install(environment, **self._settings)
+        """Install the agents, and create the alert and the resource."""
+        install(environment)
         if RESOURCE in environment.world.overlays:
             self.last_resource = local_ip_resource(RESOURCE)
 

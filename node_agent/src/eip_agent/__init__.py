@@ -28,6 +28,7 @@ Inputs:
 Support:
     node_state, state_store: The node state that all threads share.
     task: Runs the background tasks, and contains the errors of the optional ones.
+    timing: The report intervals, poll intervals and timeouts for AWS calls.
     runtime_files: The files that survive a restart of the agent.
     aws/: Clients for the AWS APIs and the instance metadata service.
     config, log, system: Settings, logging and OS access.

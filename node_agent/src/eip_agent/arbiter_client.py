@@ -50,6 +50,11 @@ from eip_agent.ownership import REGISTRATION_GRACE_SECONDS, is_any_resource_star
 from eip_agent.runtime_files import REAL_FILES, Files
 from eip_agent.state_store import StateStore
 from eip_agent.system import CHANGE_TIMEOUT_SECONDS
+from eip_agent.timing import (
+    FAST_REPORT_INTERVAL_SECONDS,
+    REPORT_INTERVAL_SECONDS,
+    STATUS_POLL_SECONDS,
+)
 
 logger = Logger(__name__)
 
@@ -57,7 +62,7 @@ logger = Logger(__name__)
 OUTAGE_THRESHOLD_SECONDS = 60.0
 """How long reports must fail to arrive before the arbiter counts as unreachable.
 
-This is six default report intervals, and leaves time to notify operators within 90 seconds.
+This is six report intervals, and leaves time to notify operators within 90 seconds.
 """
 _OUTAGE_POLL_SECONDS = 5.0
 """How often the outage hook checks whether reports arrive."""
@@ -391,10 +396,8 @@ def _compute_report_seen_at(
 class StatusPoller:
     """Polls the arbiter's DynamoDB table, and passes the cluster's status to a `StatusTracker`."""
 
-    def __init__(
-        self, store: StateStore, settings: Settings, arbiter: ArbiterClient, tracker: StatusTracker
-    ) -> None:
-        self._store, self._settings, self._system = store, settings, store.system
+    def __init__(self, store: StateStore, arbiter: ArbiterClient, tracker: StatusTracker) -> None:
+        self._store, self._system = store, store.system
         self._arbiter, self._tracker = arbiter, tracker
 
     def poll(self) -> float:
@@ -418,10 +421,10 @@ class StatusPoller:
         # Poll faster during an operator's failover request, so that its Pacemaker constraint is
         # removed soon after the request ends.
         if snapshot.failover_requests:
-            return self._settings.fast_report_seconds
+            return FAST_REPORT_INTERVAL_SECONDS
         # Also poll faster whenever this node is sending reports faster than normal.
-        is_steady = self._store.report_interval_seconds >= self._settings.report_seconds
-        return self._settings.status_seconds if is_steady else self._settings.fast_report_seconds
+        is_steady = self._store.report_interval_seconds >= REPORT_INTERVAL_SECONDS
+        return STATUS_POLL_SECONDS if is_steady else FAST_REPORT_INTERVAL_SECONDS
 
 
 @dataclass(frozen=True)
@@ -536,7 +539,6 @@ class OutageHook:
         # True if the command has announced an outage but not yet a recovery. A flag file preserves
         # this value across restarts of the daemon.
         self._is_outage_announced = store.runtime_files.has_flag(*_OUTAGE_FLAG)
-        self._threshold_seconds = max(OUTAGE_THRESHOLD_SECONDS, 3 * settings.report_seconds)
 
     def step(self) -> float:
         """Run the command if an outage began or ended; return the seconds until the next check."""
@@ -544,7 +546,7 @@ class OutageHook:
         # When the arbiter's status last showed a new report from this node.
         report_seen_at = snapshot.arbiter.report_seen_at.get(snapshot.instance_id, NEVER)
         is_unreachable = (
-            snapshot.now - max(report_seen_at, self._started_at) >= self._threshold_seconds
+            snapshot.now - max(report_seen_at, self._started_at) >= OUTAGE_THRESHOLD_SECONDS
         )
         # The first status read after startup sets `report_seen_at` even if the arbiter's stored
         # report is old. Only a time after the startup period proves that reports arrive again.

@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import configparser
 import dataclasses
-import math
 import os
 import re
 import shlex
@@ -55,8 +54,6 @@ _AWS_VARIABLES = {
 """Standard AWS environment variables, and the settings for which they provide a default."""
 
 _MAX_SOCKET_PATH_BYTES = 107  # Linux allows 108 bytes, including the terminating NUL.
-_MIN_CLAIM_SECONDS = 0.1
-_MAX_DURATION_SECONDS = 300  # The longest report deadline that the report format allows.
 
 
 class SettingsError(ValueError):
@@ -103,15 +100,6 @@ class Settings:
         function_url: The arbiter's Lambda function URL. If empty, reports only use EventBridge.
         resources: The Pacemaker resources to watch, one for each floating IP.
         node_name: The node name to use until Pacemaker reports one. Defaults to the host name.
-        report_seconds: The report interval in steady state.
-        fast_report_seconds: The report interval while a failover may be needed, for example
-            because a node is missing.
-        claim_seconds: The report interval while this node is requesting a floating IP.
-        status_seconds: The interval between reads of the DynamoDB table in steady state.
-        link_seconds: The interval between polls of Corosync's network links to the other nodes.
-        metadata_lag_seconds: How long IMDS may take to show that an IP has moved.
-        connect_seconds: The timeout for connecting to AWS.
-        read_seconds: The timeout for a complete response from AWS.
         socket: The path of the agent's Unix socket.
         state_dir: The directory for state that must survive a reboot.
         metadata_endpoint: The URL of IMDS.
@@ -133,14 +121,6 @@ class Settings:
     function_url: str = _setting("", _URL.match, f"{_EXPECTED_URL}, or {NO_URL!r}")
     resources: tuple[str, ...] = _setting(("eip",), NAME_PATTERN.match, _EXPECTED_NAME)
     node_name: str = _setting("", NAME_PATTERN.match, _EXPECTED_NAME)
-    report_seconds: float = 10.0
-    fast_report_seconds: float = 1.0
-    claim_seconds: float = 0.25
-    status_seconds: float = 5.0
-    link_seconds: float = 0.25
-    metadata_lag_seconds: float = 45.0
-    connect_seconds: float = 0.5
-    read_seconds: float = 1.5
     socket: str = _setting("/run/eip-agent/agent.sock", os.path.isabs, "an absolute path")
     state_dir: str = _setting("/var/lib/eip-agent", os.path.isabs, "an absolute path")
     metadata_endpoint: str = _setting("http://169.254.169.254", _URL.match, _EXPECTED_URL)
@@ -182,7 +162,6 @@ def load_settings(path: str, environ: Mapping[str, str]) -> Settings:
             values[name] = _parse_value(fields[name], text.strip(), errors)
     settings = Settings(**values)
     errors += _check_required(settings)
-    errors += _check_intervals(settings)
     errors += _check_limits(settings)
     if errors:
         raise SettingsError(f"{path}: " + "; ".join(errors))
@@ -223,12 +202,8 @@ def _merge_environment(
 def _parse_value(field: dataclasses.Field[Any], text: str, errors: list[str]) -> object:
     """Parse the text of one setting, and append any errors to `errors`.
 
-    The type of the field's default selects the format. A float is a duration, and a tuple is a list
-    separated by commas or spaces. An invalid duration is replaced with 1, so that validation can
-    continue.
+    If the field's default is a tuple, the text is a list separated by commas or spaces.
     """
-    if isinstance(field.default, float):
-        return _parse_seconds(field.name, text, errors)
     # `_setting` stored the validator and a description of valid values in the field's metadata.
     is_valid, expected = field.metadata["is_valid"], field.metadata["expected"]
     is_list = isinstance(field.default, tuple)
@@ -237,19 +212,6 @@ def _parse_value(field: dataclasses.Field[Any], text: str, errors: list[str]) ->
         f"{field.name}: {item!r} is not {expected}" for item in items if item and not is_valid(item)
     ]
     return tuple(items) if is_list else text
-
-
-def _parse_seconds(name: str, text: str, errors: list[str]) -> float:
-    """Parse a duration. If it is invalid, append an error and return 1.0 as a placeholder."""
-    try:
-        seconds = float(text)
-    except ValueError:
-        seconds = math.nan  # NaN fails the range check below.
-    if not 0 < seconds <= _MAX_DURATION_SECONDS:
-        expected = f"a number of seconds above 0 and up to {_MAX_DURATION_SECONDS}"
-        errors.append(f"{name}: {text!r} is not {expected}")
-        return 1.0
-    return seconds
 
 
 def _check_required(settings: Settings) -> Iterator[str]:
@@ -262,23 +224,6 @@ def _check_required(settings: Settings) -> Iterator[str]:
         yield "table: required (the name of the DynamoDB table)"
     if not settings.log_level:
         yield f"log_level: must be one of {', '.join(_LOG_LEVELS)}"
-
-
-def _check_intervals(settings: Settings) -> Iterator[str]:
-    """Yield an error for each report interval or timeout that is inconsistent with the others."""
-    steady = settings.report_seconds
-    fast = settings.fast_report_seconds
-    claim = settings.claim_seconds  # The report interval while this node waits for a floating IP.
-    call = settings.connect_seconds + settings.read_seconds  # The time limit of one call to AWS.
-    if fast >= steady:
-        yield f"fast_report_seconds: {fast:g} is not less than report_seconds ({steady:g})"
-    if claim > fast:
-        yield f"claim_seconds: {claim:g} is more than fast_report_seconds ({fast:g})"
-    if claim < _MIN_CLAIM_SECONDS:
-        yield f"claim_seconds: {claim:g} is less than {_MIN_CLAIM_SECONDS:g}"
-    if call >= steady:
-        names = "connect_seconds + read_seconds"
-        yield f"{names}: {call:g} is not less than report_seconds ({steady:g})"
 
 
 def _check_limits(settings: Settings) -> Iterator[str]:

@@ -40,6 +40,7 @@ from eip_agent.ownership import Decision
 from eip_agent.resources import ResourceStateMachine
 from eip_agent.state_store import StateStore
 from eip_agent.system import get_peer_credentials, read_until
+from eip_agent.timing import METADATA_LAG_SECONDS
 
 logger = Logger(__name__)
 
@@ -299,7 +300,6 @@ class RequestHandler:
         The response includes the data that the resource agent needs to monitor the IP by itself
         while the daemon is unavailable.
         """
-        lag_seconds = self._settings.metadata_lag_seconds
         return {
             "outcome": decision.outcome,
             "reason": decision.reason,
@@ -309,7 +309,7 @@ class RequestHandler:
             # True if the start was allowed because IMDS showed the IP, without the arbiter's reply.
             # The key keeps its old name for compatibility.
             "unread": decision.unconfirmed,
-            "metadata_lag_seconds": lag_seconds,
+            "metadata_lag_seconds": METADATA_LAG_SECONDS,
         }
 
     def _format_last_sent(self, now: float) -> Mapping[str, Any] | None:

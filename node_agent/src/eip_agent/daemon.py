@@ -59,6 +59,7 @@ from eip_agent.source import RoleSource
 from eip_agent.state_store import StateStore
 from eip_agent.system import REAL_SYSTEM, System
 from eip_agent.task import Task, run_task
+from eip_agent.timing import FAST_REPORT_INTERVAL_SECONDS, REPORT_INTERVAL_SECONDS
 
 if TYPE_CHECKING:
     from eip_contract.report import NodeReport
@@ -77,7 +78,7 @@ _STARTUP_POLL_SECONDS = 0.25
 """How often the main thread checks for a stop signal while a startup step runs."""
 _MAX_WAIT_SECONDS = 6.0
 """The main loop's longest wait. The loop pings systemd, so this is well below `WatchdogSec`. It is
-longer than the default `status_seconds`, because each status poll wakes the loop anyway."""
+longer than `STATUS_POLL_SECONDS`, because each status poll wakes the loop anyway."""
 _MISMATCH_WAIT_SECONDS = 1.0
 """The main loop's longest wait while Pacemaker shows a started resource as stopped."""
 
@@ -218,8 +219,8 @@ class Agent:
         self._outage_hook = OutageHook(store, settings)
 
         self._status_tracker = StatusTracker(store, settings)
-        self._status_poller = StatusPoller(store, settings, arbiter, self._status_tracker)
-        self._imds_poller = ImdsPoller(store, settings, metadata, arbiter)
+        self._status_poller = StatusPoller(store, arbiter, self._status_tracker)
+        self._imds_poller = ImdsPoller(store, metadata, arbiter)
         # The source polls Pacemaker for the state of the cluster, and runs Pacemaker commands.
         self._source: RoleSource = PacemakerSource(
             store, settings, environment.pacemaker, clock=self._clock
@@ -230,7 +231,7 @@ class Agent:
             settings,
             reporter=self._reporter,
             publisher=self._publisher,
-            resources=ResourceStateMachine(store, settings, self._reporter, self._source),
+            resources=ResourceStateMachine(store, self._reporter, self._source),
         )
         self._server = environment.listen(handler.handle)
 
@@ -316,9 +317,9 @@ class Agent:
             self._credentials.refresh()
         except AwsError as error:
             self._store.credential_refreshes.record_failure(error.code, str(error))
-            return self._settings.fast_report_seconds
+            return FAST_REPORT_INTERVAL_SECONDS
         self._store.credential_refreshes.record_success()
-        return self._settings.report_seconds
+        return REPORT_INTERVAL_SECONDS
 
     def _send_via_function_url(self, report: NodeReport) -> None:
         """Send a report to the arbiter's Lambda function URL, and store the returned status."""

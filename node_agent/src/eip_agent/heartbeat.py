@@ -42,6 +42,7 @@ from eip_agent.duplicate_tracker import DuplicateTracker
 from eip_agent.log import Logger
 from eip_agent.node_state import NEVER
 from eip_agent.system import REAL_SYSTEM, System
+from eip_agent.timing import FAST_REPORT_INTERVAL_SECONDS, REPORT_INTERVAL_SECONDS
 
 if TYPE_CHECKING:
     from eip_agent.aws.imds import Identity
@@ -90,7 +91,7 @@ class Reporter:
 
         Args:
             store: The node's state. Its lock, `store.changed`, also guards this object.
-            settings: The resources to report on, and the report intervals.
+            settings: The cluster and the resources to report on.
             identity: The EC2 instance's identity, which provides the Availability Zone.
             incarnation: The agent's start time, which is the first part of each report number.
             publisher: Sends the reports in the background.
@@ -166,7 +167,7 @@ class Reporter:
                 after `eip-agent setup --leave`.
         """
         with self._store.changed:
-            interval_ms = int(self._settings.report_seconds * 1000)
+            interval_ms = int(REPORT_INTERVAL_SECONDS * 1000)
             report = self._build_report(self._store.snapshot())
             report = dataclasses.replace(
                 report,
@@ -225,7 +226,7 @@ class Reporter:
             0.0 if self.last_report is None else self.last_report.next_report_within_ms / 1000
         )
         if self._store.publish_error:
-            interval_seconds = min(interval_seconds, self._settings.fast_report_seconds)
+            interval_seconds = min(interval_seconds, FAST_REPORT_INTERVAL_SECONDS)
         return self._sent_at + interval_seconds
 
     def _send(self, report: NodeReport, *, urgent: bool, repeated: bool = False) -> None:
@@ -276,7 +277,7 @@ class Reporter:
         pending_claims = report_rules.list_pending_claims(snapshot, states)
         claim_age_seconds = self._track_claim_age_seconds(snapshot, suspects, pending_claims)
         interval_seconds = report_rules.choose_report_interval(
-            snapshot, self._settings, suspects, pending_claims, claim_age_seconds
+            snapshot, suspects, pending_claims, claim_age_seconds
         )
         peers = tuple(sorted(snapshot.history.peer_instance_ids))
         return NodeReport(

@@ -8,8 +8,8 @@ EC2 has associated the IP with the holder.
 
 `decide_start` and `decide_monitor` follow the status. If the arbiter is unreachable, they fall back
 on the instance metadata service (IMDS), which lists this instance's public IPs but can lag behind
-EC2 by up to `lag_seconds`. Missing information never counts as evidence that another node has the
-IP. The remaining functions interpret Pacemaker's view of the cluster.
+EC2 by up to `METADATA_LAG_SECONDS`. Missing information never counts as evidence that another node
+has the IP. The remaining functions interpret Pacemaker's view of the cluster.
 
 A resource's last action is the latest start or stop that the agent has recorded for it. All times
 are in monotonic seconds, and `NEVER` is earlier than any other time.
@@ -23,6 +23,7 @@ from eip_contract.reply import ACCEPT, ASSOCIATED, EC2_DENIED, REFUSE, UNBLOCKED
 from eip_contract.state import SETTLED, AddressStatus
 
 from eip_agent.node_state import NEVER, ClusterView, Grant, ImdsObservation, LastAction, NodeState
+from eip_agent.timing import METADATA_LAG_SECONDS
 
 # How long Pacemaker's view may lag behind the resource agent's last action.
 SETTLING_SECONDS = 15.0
@@ -85,14 +86,11 @@ class Decision:
     unconfirmed: bool = False
 
 
-def decide_start(snapshot: NodeState, resource: str, lag_seconds: float) -> Decision:
-    """Decide whether a pending start is granted, is refused, must wait or should yield to a peer.
-
-    `lag_seconds` is the longest time that IMDS may take to show a move of the IP.
-    """
+def decide_start(snapshot: NodeState, resource: str) -> Decision:
+    """Decide whether a pending start is granted, is refused, must wait or yields to a peer."""
     address, reply = snapshot.get_address(resource), snapshot.get_reply(resource)
     table_id = snapshot.arbiter.status.table_id if snapshot.arbiter.status else ""
-    if address and (evidence := find_imds_evidence(snapshot, resource, address, lag_seconds)):
+    if address and (evidence := find_imds_evidence(snapshot, resource, address)):
         reason = f"{address.ip} {evidence}"
         return Decision(
             "granted", reason, address.term, address.elastic_ip, table_id, unconfirmed=True
@@ -135,14 +133,13 @@ def _decide_start_from_reply(
     return Decision("refused" if reply.verdict == REFUSE else "waiting", reason)
 
 
-def find_imds_evidence(
-    snapshot: NodeState, resource: str, address: AddressStatus, lag_seconds: float
-) -> str:
+def find_imds_evidence(snapshot: NodeState, resource: str, address: AddressStatus) -> str:
     """Return a reason to allow a start based on IMDS alone, or "" if there is none.
 
     The reason is a phrase that follows the IP address in a message.
     """
     action = snapshot.last_actions[resource]
+    lag_seconds = METADATA_LAG_SECONDS
     # The arbiter's status takes precedence, so IMDS counts only after the status was last read.
     status_at = snapshot.arbiter.read_at
     if (
@@ -310,7 +307,9 @@ def explain_missing_reply(snapshot: NodeState, resource: str) -> str:
     return f"the arbiter did not respond in time: {error}"
 
 
-def decide_monitor(snapshot: NodeState, resource: str, lag_seconds: float) -> Decision:
+def decide_monitor(
+    snapshot: NodeState, resource: str, lag_seconds: float = METADATA_LAG_SECONDS
+) -> Decision:
     """Decide whether a resource that was started on this node still has its IP.
 
     The outcome is one of:

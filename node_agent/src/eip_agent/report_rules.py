@@ -23,7 +23,6 @@ from eip_contract.service import MAX_SERVICE_ENTRIES, ServiceStatus, keep_valid_
 from eip_contract.state import SETTLED, AddressStatus
 from eip_contract.validation import NAME_PATTERN, SUBJECT_PATTERN
 
-from eip_agent.config import Settings
 from eip_agent.node_state import NEVER, NodeState, Placement
 from eip_agent.ownership import (
     MANAGED_STATES,
@@ -32,11 +31,17 @@ from eip_agent.ownership import (
     is_running_on_holder,
     is_view_current,
 )
+from eip_agent.timing import (
+    CLAIM_INTERVAL_SECONDS,
+    FAST_REPORT_INTERVAL_SECONDS,
+    REPORT_INTERVAL_SECONDS,
+    STATUS_POLL_SECONDS,
+)
 
 NEW_CLAIM_SECONDS = 30.0
-"""Up to this age, a pending claim is repeated at the shortest interval, `claim_seconds`."""
+"""Up to this age, a pending claim is repeated every `CLAIM_INTERVAL_SECONDS`."""
 RECENT_CLAIM_SECONDS = 300.0
-"""Up to this age, a pending claim is repeated at least every `fast_report_seconds`."""
+"""Up to this age, a pending claim is repeated at least every `FAST_REPORT_INTERVAL_SECONDS`."""
 DELIVERY_SECONDS = 3.0
 """The time allowed for a report to reach the arbiter. Delivery usually takes under 0.5 seconds."""
 PLACEMENT_MAX_AGE_SECONDS = 600.0
@@ -100,24 +105,20 @@ def get_fencing_states(snapshot: NodeState) -> Mapping[str, str]:
 
 def choose_report_interval(
     snapshot: NodeState,
-    settings: Settings,
     suspects: frozenset[str],
     pending_claims: tuple[str, ...],
     claim_age_seconds: float = 0.0,
 ) -> float:
     """Return the number of seconds until the next report, assuming that nothing changes.
 
-    From shortest to longest, the intervals are `claim_seconds`, `fast_report_seconds` and
-    `report_seconds`.
-
     `suspects` names the peers with which this node has lost contact. `pending_claims` lists the
     resources that wait for their floating IP. `claim_age_seconds` is the shortest of those waits.
     """
     # Report most often while a new claim is waiting for the arbiter's decision.
     if pending_claims and claim_age_seconds < NEW_CLAIM_SECONDS:
-        return settings.claim_seconds
+        return CLAIM_INTERVAL_SECONDS
     if pending_claims and claim_age_seconds < RECENT_CLAIM_SECONDS:
-        return settings.fast_report_seconds
+        return FAST_REPORT_INTERVAL_SECONDS
     # A node that cannot poll the cluster may be in a partition without knowing it. The arbiter then
     # expects a report every second as proof that the node is alive.
     has_poll_error = snapshot.errors.cluster_poll or snapshot.corosync.query_failed
@@ -129,8 +130,8 @@ def choose_report_interval(
         _is_stopped_everywhere(snapshot, name) for name in snapshot.pending_cleanups
     )
     if _has_contested_or_moving_ip(snapshot) or is_state_uncertain or is_resource_down:
-        return settings.fast_report_seconds
-    return settings.fast_report_seconds if suspects else settings.report_seconds
+        return FAST_REPORT_INTERVAL_SECONDS
+    return FAST_REPORT_INTERVAL_SECONDS if suspects else REPORT_INTERVAL_SECONDS
 
 
 def is_urgent(snapshot: NodeState, report: NodeReport) -> bool:
@@ -167,10 +168,10 @@ def _has_contested_or_moving_ip(snapshot: NodeState) -> bool:
     )
 
 
-def is_arbiter_receiving(snapshot: NodeState, settings: Settings) -> bool:
+def is_arbiter_receiving(snapshot: NodeState) -> bool:
     """Return True if the arbiter's status has recently shown a new report from this node."""
     # Allow time for the next report to become due, for its delivery, and for the next status poll.
-    round_trip_seconds = settings.report_seconds + DELIVERY_SECONDS + settings.status_seconds
+    round_trip_seconds = REPORT_INTERVAL_SECONDS + DELIVERY_SECONDS + STATUS_POLL_SECONDS
     seen_at = snapshot.arbiter.report_seen_at.get(snapshot.instance_id, NEVER)
     return snapshot.now - seen_at < round_trip_seconds
 

@@ -28,7 +28,6 @@ from typing import Callable
 from eip_agent.arbiter_client import ArbiterClient
 from eip_agent.aws.http import AwsError
 from eip_agent.aws.imds import InstanceMetadata
-from eip_agent.config import Settings
 from eip_agent.heartbeat import Reporter
 from eip_agent.log import NOTICE, Logger
 from eip_agent.node_state import NEVER, ImdsObservation, ImdsView, LastAction, NodeState
@@ -41,6 +40,7 @@ from eip_agent.ownership import (
 )
 from eip_agent.source import RoleSource
 from eip_agent.state_store import StateStore
+from eip_agent.timing import FAST_REPORT_INTERVAL_SECONDS, REPORT_INTERVAL_SECONDS
 
 logger = Logger(__name__)
 
@@ -64,14 +64,8 @@ class ResourceStateMachine:
     `source` is notified of each resource whose start is refused or whose IP is lost.
     """
 
-    def __init__(
-        self,
-        store: StateStore,
-        settings: Settings,
-        reporter: Reporter,
-        source: RoleSource,
-    ) -> None:
-        self._store, self._settings = store, settings
+    def __init__(self, store: StateStore, reporter: Reporter, source: RoleSource) -> None:
+        self._store = store
         self._system = store.system
         self._reporter, self._source = reporter, source
         # If the arbiter is unreachable, a start fails early ("yields") so that a peer can try. Each
@@ -151,7 +145,7 @@ class ResourceStateMachine:
                 snapshot = self._store.snapshot()
                 if snapshot.last_actions.get(resource) is not action:
                     return _SUPERSEDED
-                decision = decide_start(snapshot, resource, self._settings.metadata_lag_seconds)
+                decision = decide_start(snapshot, resource)
                 # "yielded" means that the arbiter is unreachable and the start should fail so that
                 # a peer can try. Do that only once per outage, because a second start may be an
                 # operator's emergency failover. `acknowledged_at` identifies the outage: it changes
@@ -285,7 +279,7 @@ class ResourceStateMachine:
         # An earlier monitor action may have recorded the loss, even if Pacemaker canceled it.
         if loss_reason := snapshot.last_actions[resource].loss_reason:
             return Decision("lost", loss_reason)
-        return decide_monitor(snapshot, resource, self._settings.metadata_lag_seconds)
+        return decide_monitor(snapshot, resource)
 
     def _confirm_loss(self, resource: str) -> Decision:
         """Wait for a new read of the arbiter's status, and check again whether the IP is lost.
@@ -354,13 +348,9 @@ class ImdsPoller:
     """Tracks which floating IPs IMDS lists for this instance."""
 
     def __init__(
-        self,
-        store: StateStore,
-        settings: Settings,
-        metadata: InstanceMetadata,
-        arbiter: ArbiterClient,
+        self, store: StateStore, metadata: InstanceMetadata, arbiter: ArbiterClient
     ) -> None:
-        self._store, self._settings, self._system = store, settings, store.system
+        self._store, self._system = store, store.system
         self._metadata, self._arbiter = metadata, arbiter
 
     def poll(self) -> float:
@@ -399,13 +389,8 @@ class ImdsPoller:
             or _is_granted_ip_missing(snapshot, ips)
             or _is_started_without_grant(snapshot)
         )
-        # IMDS has no interval settings of its own, so the two report intervals are used.
         should_poll_fast = has_recent_grant or is_any_resource_starting(snapshot) or is_uncertain
-        return (
-            self._settings.fast_report_seconds
-            if should_poll_fast
-            else self._settings.report_seconds
-        )
+        return FAST_REPORT_INTERVAL_SECONDS if should_poll_fast else REPORT_INTERVAL_SECONDS
 
 
 def _is_started_without_grant(snapshot: NodeState) -> bool:

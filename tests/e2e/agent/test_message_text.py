@@ -83,8 +83,11 @@ def test_doctor_gives_the_same_findings_for_any_message_text(
     node.region.behavior, node.region.rewrite_response = "throttle", reject_aws_calls
     if fault == "no role":
         node.region.metadata_faults = {"security-credentials/": (404, "")}
+    node.write_config(function_url=node.url)
     # Generous limits keep a busy machine from turning the fault into a timeout.
-    node.write_config(function_url=node.url, connect_seconds=5, read_seconds=10, report_seconds=20)
+    node.patch_timing(
+        CONNECT_TIMEOUT_SECONDS=5, READ_TIMEOUT_SECONDS=10, REPORT_INTERVAL_SECONDS=20
+    )
     results = {}
     for name, text in {"original": "", **TEXTS}.items():
         replace_text(node, text)

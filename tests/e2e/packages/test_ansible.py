@@ -47,7 +47,7 @@ SETTINGS = {
     "eip_agent_bus": "bus",
     "eip_agent_table": "table",
     "eip_agent_function_url": "none",
-    "eip_agent_settings": {"report_seconds": 9},
+    "eip_agent_settings": {"log_level": "debug"},
     "eip_agent_pacemaker": False,
 }
 PREPARE = """
@@ -173,7 +173,7 @@ def test_role_installs_agent_and_second_run_changes_nothing(
     assert machine.run("systemctl", "is-enabled", "eip-agent").stdout == "enabled\n"
     settings = machine.run("cat", "/etc/eip-agent/eip-agent.conf").stdout
     assert "cluster_id = web\n" in settings
-    assert "report_seconds = 9\n" in settings
+    assert "log_level = debug\n" in settings
 
 
 def test_copied_package_is_writable_only_by_root(machine: SystemdContainer) -> None:

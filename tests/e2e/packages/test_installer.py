@@ -174,7 +174,7 @@ def test_installer_preserves_custom_lines_and_permissions_of_config(
 ) -> None:
     machine.fake_systemd()
     assert_installs(machine, installer.build_installer(SETTINGS))
-    config = "# mine\n[agent]\ncluster_id=web\nTable: table\n{}\n; comment\nreport_seconds = 7\n{}"
+    config = "# mine\n[agent]\ncluster_id=web\nTable: table\n{}\n; comment\nlog_level = info\n{}"
     machine.path(CONFIG).write_text(config.format("resources = a\n  b", "bus = old"))
     machine.run("sh", "-c", f"chgrp haclient {CONFIG}; chmod 640 {CONFIG}")
     machine.pop_systemctl_calls()

@@ -48,7 +48,7 @@ def test_check_reads_no_number_from_the_product(module: Path) -> None:
     assert not [name for name, value in imported.items() if isinstance(value, int | float)]
     assert not imported.keys() & {"Policy", "Settings"}
     attributes = [ast.unparse(node) for node in nodes if isinstance(node, ast.Attribute)]
-    assert not [name for name in attributes if re.search(r"\b(policy|settings)\.|report_sec", name)]
+    assert not [name for name in attributes if re.search(r"\b(policy|settings)\.", name)]
 
 
 def test_every_allowance_in_the_table_is_granted_by_a_check() -> None:

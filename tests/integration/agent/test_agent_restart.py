@@ -21,7 +21,7 @@ def test_agent_restart_keeps_the_resource_started(node: FakeNode, signal_number:
     node.stop(signal_number)
     if signal_number == signal.SIGTERM:
         last = node.region.reports[-1]
-        assert (last.cause, last.next_report_within_ms) == ("shutdown", 3_000)
+        assert (last.cause, last.next_report_within_ms) == ("shutdown", 10_000)
     assert node.region.reports[-1].resources["eip"].state == "started"
     assert node.run_action("monitor").returncode == 0
     node.start()
@@ -107,8 +107,8 @@ def test_new_grant_restarts_the_imds_lag_period(node: FakeNode) -> None:
     assert node.run_action("monitor").returncode == 7
 
 
-def test_monitor_without_the_agent_uses_the_configured_imds_lag(node: FakeNode) -> None:
-    node.write_config(metadata_lag_seconds=120)
+def test_monitor_without_the_agent_uses_the_agents_imds_lag(node: FakeNode) -> None:
+    node.patch_timing(METADATA_LAG_SECONDS=120)
     start_agent_and_resource(node)
     node.stop(signal.SIGKILL)
     node.region.public_ips = []

@@ -188,7 +188,7 @@ def test_start_succeeds_after_the_operator_moves_the_ip(node: FakeNode) -> None:
 
 
 def test_active_node_can_restart_its_resource_without_the_arbiter(node: FakeNode) -> None:
-    node.write_config(metadata_lag_seconds=2)
+    node.patch_timing(METADATA_LAG_SECONDS=2)
     node.region.grant(ME)
     node.start()
     wait_until((node.folder / "state/last-known.json").exists, "the state is cached")

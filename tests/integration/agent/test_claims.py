@@ -50,7 +50,7 @@ def test_start_claims_the_ip_and_stop_releases_it(node: FakeNode) -> None:
         assert node.run_action("stop").returncode == 0
     assert claim is not None
     assert (claim.pending_claims, claim.resources["eip"].state) == (("eip",), "starting")
-    assert claim.next_report_within_ms == 200
+    assert claim.next_report_within_ms == 250
     node.write_cluster(resource_state="Started")
     assert node.run_action("monitor").returncode == 0
     assert node.run_action("start").returncode == 0
@@ -84,10 +84,10 @@ def test_refused_start_names_the_holder_and_is_cleaned_up_after_the_partition(
     wait_until(node.calls, "the failure is cleaned up")
     assert node.calls() == ["--cleanup --resource eip --node n1"]
     assert node.region.reports[-1].suspects == ()
-    assert node.region.reports[-1].next_report_within_ms == 500, "no node runs the resource"
+    assert node.region.reports[-1].next_report_within_ms == 1_000, "no node runs the resource"
     node.write_cluster(peer_runs=True)
     wait_until(
-        lambda: node.region.reports[-1].next_report_within_ms == 3_000, "reporting slows down"
+        lambda: node.region.reports[-1].next_report_within_ms == 10_000, "reporting slows down"
     )
     assert node.region.reports[-1].resources["eip"].state == "stopped"
 
@@ -274,7 +274,7 @@ def test_failover_request_is_run_and_its_progress_is_reported(node: FakeNode) ->
 
 
 def test_alert_triggers_an_immediate_poll(node: FakeNode) -> None:
-    node.write_config(report_seconds=60, status_seconds=60)
+    node.patch_timing(REPORT_INTERVAL_SECONDS=60, STATUS_POLL_SECONDS=60)
     node.start()
     wait_until(lambda: node.region.reports, "the agent reports")
     alert = Path(__file__).parents[3] / "node_agent/alert/eip-agent-alert"
@@ -287,14 +287,14 @@ def test_alert_triggers_an_immediate_poll(node: FakeNode) -> None:
 
 
 def test_a_link_that_goes_down_is_reported_before_pacemaker_notices(node: FakeNode) -> None:
-    node.write_config(report_seconds=60)
+    node.patch_timing(REPORT_INTERVAL_SECONDS=60)
     node.start()
     wait_until(lambda: node.region.reports, "the agent reports")
     node.write_cluster(links_up=False)
     wait_until(lambda: node.region.reports[-1].suspects, "the suspicion is reported")
     first = next(report for report in node.region.reports if report.suspects)
     assert (first.cause, first.pacemaker.members) == ("membership", ("n1", "n2"))
-    assert first.next_report_within_ms == 500
+    assert first.next_report_within_ms == 1_000
 
 
 def test_loss_is_reported_even_if_the_state_directory_is_unwritable(node: FakeNode) -> None:

@@ -34,20 +34,10 @@ def test_sample_configuration_is_valid_with_the_three_required_settings() -> Non
 
 
 def test_all_errors_are_reported_in_one_message(tmp_path: Path) -> None:
-    text = (
-        "[agent]\nreport_seconds = 1\nfast_report_seconds = 2\nclaim_seconds = x\nfoo = 1\n[bar]\n"
-    )
+    text = "[agent]\nendpoints = x\ndomain = x\nfoo = 1\n[bar]\n"
     with pytest.raises(SettingsError) as caught:
         load(tmp_path, text, EIP_AGENT_SOCKET="relative")
-    for name in (
-        "cluster_id",
-        "bus",
-        "table",
-        "fast_report_seconds",
-        "claim_seconds",
-        "foo",
-        "bar",
-    ):
+    for name in ("cluster_id", "bus", "table", "endpoints", "domain", "foo", "bar"):
         assert name in str(caught.value)
     assert "socket: 'relative' is not an absolute path" in str(caught.value)
 
@@ -55,12 +45,12 @@ def test_all_errors_are_reported_in_one_message(tmp_path: Path) -> None:
 def test_environment_overrides_the_file(tmp_path: Path) -> None:
     settings = load(
         tmp_path,
-        MINIMAL_CONFIG + "report_seconds = 20\n",
-        EIP_AGENT_REPORT_SECONDS="30",
+        MINIMAL_CONFIG + "log_level = error\n",
+        EIP_AGENT_LOG_LEVEL="debug",
         EIP_AGENT_RESOURCES="eip, web",
         AWS_EC2_METADATA_SERVICE_ENDPOINT="http://127.0.0.1:9",
     )
-    assert (settings.report_seconds, settings.resources) == (30.0, ("eip", "web"))
+    assert (settings.log_level, settings.resources) == ("debug", ("eip", "web"))
     assert settings.metadata_endpoint == "http://127.0.0.1:9"
 
 
@@ -95,13 +85,6 @@ def test_service_endpoints_come_from_the_file_or_from_aws_variables(tmp_path: Pa
         ("metadata_endpoint = 169.254.169.254", "metadata_endpoint: '169.254.169.254' is not"),
         ("resources = a b a", "resources: 'a' is listed more than once"),
         ("resources =", "resources: found 0 names, expected 1 to "),
-        (
-            "fast_report_seconds = 10",
-            "fast_report_seconds: 10 is not less than report_seconds (10)",
-        ),
-        ("claim_seconds = 2", "claim_seconds: 2 is more than fast_report_seconds (1)"),
-        ("claim_seconds = 0.01", "claim_seconds: 0.01 is less than 0.1"),
-        ("read_seconds = 9.9", "connect_seconds + read_seconds: 10.4 is not less than"),
         ("socket = run/x", "socket: 'run/x' is not an absolute path"),
         (f"socket = /{'x' * 120}", "xx' is longer than 107 bytes"),
         ("state_dir = var", "state_dir: 'var' is not an absolute path"),
@@ -128,9 +111,6 @@ def test_error_names_the_setting_and_its_value(tmp_path: Path, line: str, messag
         "resources = a a",
         "resources = a/b",
         "node_name = ../x",
-        "report_seconds = 301",
-        "claim_seconds = 0.01",
-        "read_seconds = 9.9",
         f"socket = /{'x' * 120}",
     ],
 )

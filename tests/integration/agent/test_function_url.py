@@ -45,7 +45,8 @@ def test_release_arrives_while_eventbridge_is_unreachable(node: FakeNode) -> Non
 
 
 def test_heartbeats_use_the_url_while_eventbridge_is_unreachable(node: FakeNode) -> None:
-    node.write_config(function_url=f"{node.url}/", report_seconds=1.6, read_seconds=1)
+    node.write_config(function_url=f"{node.url}/")
+    node.patch_timing(REPORT_INTERVAL_SECONDS=1.6, READ_TIMEOUT_SECONDS=1)
     node.start()
     node.region.unreachable_services = ("events",)
     before = len(node.region.function_url_reports)

@@ -43,7 +43,7 @@ RNG = random.Random(1)  # noqa: S311 - not used for security
 
 
 def test_agent_survives_fuzzing(node: FakeNode) -> None:
-    node.write_config(status_seconds=0.05, read_seconds=0.3)
+    node.patch_timing(STATUS_POLL_SECONDS=0.05, READ_TIMEOUT_SECONDS=0.3)
     node.start()
     fuzzer = Fuzzer(node, seed=7)
     fuzzer.run(600)

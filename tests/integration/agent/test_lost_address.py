@@ -50,7 +50,7 @@ def hide_ip_from_the_active_node(node: FakeNode, lag_seconds: int) -> None:
 
     The agent is restarted because it otherwise trusts the last state that it read for 15 s.
     """
-    node.write_config(metadata_lag_seconds=lag_seconds)
+    node.patch_timing(METADATA_LAG_SECONDS=lag_seconds)
     start_agent_and_resource(node)
     restart_without_aws(node)
     node.region.public_ips = []

@@ -8,7 +8,7 @@ from tests.support.agent.fake_node import ME, PUBLIC_IP, FakeNode, wait_until
 def test_service_started_without_its_ip_keeps_running(
     node: FakeNode,
 ) -> None:
-    node.write_config(metadata_lag_seconds=1)
+    node.patch_timing(METADATA_LAG_SECONDS=1)
     node.region.phase, node.region.reply_reason = "moving", "early"
     node.start()
     assert node.run_action("start").returncode == 0

@@ -12,6 +12,7 @@ from eip_contract.state import ClusterStatus
 from tests.simulation.model.clock import EPOCH_SECONDS, Event
 from tests.simulation.product import (
     FUNCTION_TIMEOUT_SECONDS,
+    READ_TIMEOUT_SECONDS,
     AwsClock,
     AwsError,
     CredentialProvider,
@@ -83,7 +84,7 @@ class FakeArbiterClient:
             responded.set()
 
         self._region.invoke_by_url(report, respond)
-        if not responded.wait(self._settings.read_seconds + FUNCTION_TIMEOUT_SECONDS):
+        if not responded.wait(READ_TIMEOUT_SECONDS + FUNCTION_TIMEOUT_SECONDS):
             raise AwsError("timeout", "function.example")
         if responses[0] is None:
             raise AwsError("http", "function.example")

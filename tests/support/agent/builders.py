@@ -162,7 +162,7 @@ def build_request_handler(
         Settings(),
         reporter=reporter,
         publisher=SimpleNamespace(),  # type: ignore[arg-type]
-        resources=kind(store, Settings(), reporter, source),
+        resources=kind(store, reporter, source),
     )
 
 

@@ -19,6 +19,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from eip_agent import timing
 from eip_agent.aws.client import Credentials
 from eip_agent.config import Settings
 from eip_agent.tools.status import query_agent
@@ -271,6 +272,8 @@ class FakeNode:
         self.folder, self.region = folder, FakeRegion()
         self.python = sys.executable
         self.extra_environment: dict[str, str] = {}
+        self._patch = ""
+        self._timing: dict[str, float] = {}
         handler = type("Handler", (_Handler,), {"region": self.region})
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), handler)
         self._server.daemon_threads = True
@@ -303,10 +306,6 @@ class FakeNode:
             "node_name": "n1",
             "socket": self.socket,
             "state_dir": self.folder / "state",
-            "report_seconds": 3,
-            "fast_report_seconds": 0.5,
-            "claim_seconds": 0.2,
-            "status_seconds": 0.5,
             "corosync_cfgtool": self.folder / "cfgtool",
             **overrides,
         }
@@ -320,13 +319,25 @@ class FakeNode:
 
     def patch_agent(self, code: str) -> None:
         """Run Python code at the start of each `eip-agent` process that this node starts."""
-        (self.folder / "sitecustomize.py").write_text(code)
-        self.extra_environment["PYTHONPATH"] = f"{self.folder}:{self.environment()['PYTHONPATH']}"
+        self._patch = code
+        self._write_startup_code()
+
+    def patch_timing(self, **seconds: float) -> None:
+        """Replace constants in `eip_agent.timing`, by name. Call this before `start`."""
+        self._timing.update(seconds)
+        self._write_startup_code()
 
     def shorten_delay(self, module: str, constant: str, seconds: float) -> None:
-        """Override one of the agent's delays that has no setting. Call this before `start`."""
+        """Shorten a delay that another module of the agent defines. Call this before `start`."""
         name = f"eip_agent.{module}.{constant}"
         self.patch_agent(f"import eip_agent.{module}\n{name} = min({name}, {seconds})\n")
+
+    def _write_startup_code(self) -> None:
+        # The timing constants come first, because other modules copy them when they are imported.
+        assert self._timing.keys() <= vars(timing).keys()
+        code = f"import eip_agent.timing\nvars(eip_agent.timing).update({self._timing})\n"
+        (self.folder / "sitecustomize.py").write_text(code + self._patch)
+        self.extra_environment["PYTHONPATH"] = f"{self.folder}:{self.environment()['PYTHONPATH']}"
 
     def _install_command(self, name: str) -> None:
         path = self.folder / name
@@ -459,7 +470,7 @@ def wait_until(condition: Callable[[], object], what: str, seconds: float = 30.0
 
 def build_client_settings(node: FakeNode) -> Settings:
     """Return settings that direct an AWS client in this process to the node's fake services."""
-    return Settings("c", "bus", "tab", "eu-central-1", node.url, read_seconds=0.3)
+    return Settings("c", "bus", "tab", "eu-central-1", node.url)
 
 
 def send_request(node: FakeNode, text: bytes) -> dict[str, Any]:

@@ -234,9 +234,12 @@ def main() -> int:
     with tempfile.TemporaryDirectory() as folder:
         node = FakeNode(Path(folder))
         node.python = arguments.python
-        # Use the shortest allowed intervals, so that most inputs are HTTP responses.
-        node.write_config(
-            status_seconds=0.01, fast_report_seconds=0.1, claim_seconds=0.1, read_seconds=0.2
+        # Use short intervals, so that most inputs are HTTP responses.
+        node.patch_timing(
+            STATUS_POLL_SECONDS=0.01,
+            FAST_REPORT_INTERVAL_SECONDS=0.1,
+            CLAIM_INTERVAL_SECONDS=0.1,
+            READ_TIMEOUT_SECONDS=0.2,
         )
         try:
             node.start()

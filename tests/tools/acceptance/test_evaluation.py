@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from eip_agent.config import Settings
+from eip_agent.timing import METADATA_LAG_SECONDS
 from eip_agent.tools.doctor.resource_checks import START_TIMEOUT_SECONDS
 from eip_arbiter.arbitration.mover import TRUST_DESCRIBE_AFTER_MS
 from eip_arbiter.config import EC2_CALL_MS, EC2_READ_SECONDS
@@ -138,19 +138,13 @@ def test_invalid_timestamp_from_a_node_is_rejected(output: str) -> None:
 @pytest.mark.parametrize(
     ("results", "values", "reason"),
     [
-        (
-            [evaluate_median(0.5), evaluate_lag(4, 9), evaluate_outage("ipv4", 6, 9)],
-            [5, 45, 60],
-            "",
-        ),
-        ([evaluate_lag(31, 28), evaluate_outage("ipv4", 26, 180)], [None, 65, 80], "twice 31.00 s"),
-        ([evaluate_median(1), evaluate_median(4.5, "replace_route")], [6, None, None], "_route`"),
-        ([Result("associate", "timeout", "error")], [None] * 3, "(`associate`: error)"),
-        ([evaluate_median(5.2)], [None] * 3, "7 is invalid: one EC2 call (9000 ms)"),
-        ([evaluate_lag(1, 160)], [None] * 3, "No valid value"),
-        ([evaluate_lag(None, 3)], [None] * 3, "Must exceed 90 s"),
-        ([evaluate_lag(3, None)], [None] * 3, "Must exceed 600 s"),
-        ([evaluate_outage("ipv4", None, 180)], [None] * 3, "Must exceed 110 s"),
+        ([evaluate_median(0.5), evaluate_outage("ipv4", 6, 9)], [5, 60], ""),
+        ([evaluate_outage("ipv4", 26, 180)], [None, 80], "twice 26.00 s"),
+        ([evaluate_median(1), evaluate_median(4.5, "replace_route")], [6, None], "_route`"),
+        ([Result("associate", "timeout", "error")], [None] * 2, "(`associate`: error)"),
+        ([evaluate_median(5.2)], [None] * 2, "7 is invalid: one EC2 call (9000 ms)"),
+        ([evaluate_median(5.2)], [None] * 2, "No valid value"),
+        ([evaluate_outage("ipv4", None, 180)], [None] * 2, "Must exceed 110 s"),
     ],
 )
 def test_settings_are_recommended_only_if_measured_and_valid(
@@ -162,22 +156,22 @@ def test_settings_are_recommended_only_if_measured_and_valid(
 
 
 def test_largest_valid_settings_satisfy_the_products_limits() -> None:
-    for name, largest in (("EC2_READ_SECONDS", 6), ("metadata_lag_seconds", 300)):
-        assert validate_setting(name, largest) is None
-        assert validate_setting(name, largest + 1)
+    assert validate_setting("EC2_READ_SECONDS", 6) is None
+    assert validate_setting("EC2_READ_SECONDS", 7)
     policy = Policy(ec2_call_ms=EC2_CALL_MS + 1000 * (6 - EC2_READ_SECONDS))
     assert timing_rule.are_timeouts_consistent(policy, START_TIMEOUT_SECONDS)
 
 
 def test_limits_match_the_product_and_the_text_of_the_report() -> None:
     defaults = [recommendation.default for recommendation in recommend_settings({})]
-    assert defaults == [EC2_READ_SECONDS, Settings().metadata_lag_seconds, START_TIMEOUT_SECONDS]
+    assert defaults == [EC2_READ_SECONDS, START_TIMEOUT_SECONDS]
+    assert ev.MAX_METADATA_LAG == METADATA_LAG_SECONDS
     assert ev.MAX_DESCRIBE_ADDRESSES_LAG * 1000 == DESCRIBE_LAG_MS
     assert ev.MAX_DESCRIBE_ROUTES_LAG * 1000 == TRUST_DESCRIBE_AFTER_MS
     assert Timing().disassociate_window == ev.MAX_DISASSOCIATE_OUTAGE
     for check_id, limit in (
         ("associate", EC2_READ_SECONDS),
-        ("metadata_lag", Settings().metadata_lag_seconds),
+        ("metadata_lag", METADATA_LAG_SECONDS),
         ("failover_client", ev.MAX_CLIENT_DOWNTIME),
         ("describe_addresses", ev.MAX_DESCRIBE_ADDRESSES_LAG),
         ("describe_routes", ev.MAX_DESCRIBE_ROUTES_LAG),

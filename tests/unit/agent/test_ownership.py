@@ -14,12 +14,13 @@ from eip_agent.ownership import (
     has_lost_grant,
     is_failure_cleared,
 )
+from eip_agent.timing import METADATA_LAG_SECONDS
 from eip_contract.reply import Reply
 
 from tests.support.agent.builders import ME, PEER, build_node_state, status, with_reports, with_view
 from tests.support.agent.records import with_fields
 
-LAG_SECONDS = 10.0
+MONITOR_LAG_SECONDS = 10.0
 
 
 def build_starting_state(**changes: Any) -> NodeState:
@@ -32,7 +33,7 @@ def build_starting_state(**changes: Any) -> NodeState:
 
 
 def test_start_is_granted_by_a_status_that_includes_the_claim() -> None:
-    decision = decide_start(build_starting_state(), "eip", LAG_SECONDS)
+    decision = decide_start(build_starting_state(), "eip")
     assert (decision.outcome, decision.term, decision.public_ip) == ("granted", 3, "203.0.113.7")
 
 
@@ -51,14 +52,14 @@ def test_start_is_granted_by_a_status_that_includes_the_claim() -> None:
 def test_start_waits_unless_the_status_confirms_the_grant(
     changes: dict[str, Any], message: str
 ) -> None:
-    decision = decide_start(build_starting_state(**changes), "eip", LAG_SECONDS)
+    decision = decide_start(build_starting_state(**changes), "eip")
     assert decision.outcome == ("granted" if message == "granted" else "waiting")
     assert message in decision.reason
 
 
 def test_start_on_an_unregistered_instance_names_the_cluster_tag() -> None:
     unknown = with_reports(status(PEER), {PEER: (1, 5)})
-    decision = decide_start(build_starting_state(arbiter__status=unknown), "eip", LAG_SECONDS)
+    decision = decide_start(build_starting_state(arbiter__status=unknown), "eip")
     assert decision.outcome == "waiting"
     assert "check its eip-arbiter:cluster tag" in decision.reason
 
@@ -73,7 +74,7 @@ def test_start_without_status_is_granted_when_the_ip_arrives() -> None:
     arrived = with_fields(
         unreadable, imds__observations={"eip": ImdsObservation(True, 95.0, 95.0, True)}
     )
-    decision = decide_start(arrived, "eip", LAG_SECONDS)
+    decision = decide_start(arrived, "eip")
     assert (decision.outcome, decision.term) == ("granted", 3), "a later term of n2 prevails"
     insufficient_evidence: list[dict[str, Any]] = [
         {"imds__observations": {}},
@@ -83,9 +84,7 @@ def test_start_without_status_is_granted_when_the_ip_arrives() -> None:
         {"arbiter__status": None},
     ]
     for changes in insufficient_evidence:
-        assert (
-            decide_start(with_fields(arrived, **changes), "eip", LAG_SECONDS).outcome == "waiting"
-        )
+        assert decide_start(with_fields(arrived, **changes), "eip").outcome == "waiting"
 
 
 def test_start_without_status_is_granted_if_the_ip_stayed() -> None:
@@ -94,15 +93,15 @@ def test_start_without_status_is_granted_if_the_ip_stayed() -> None:
         corosync__links={2: False},
         arbiter__read_at=NEVER,
         errors__status_read="connect: x",
-        now=92.0 + LAG_SECONDS,
+        now=92.0 + METADATA_LAG_SECONDS,
         imds__observations={"eip": ImdsObservation(True, 92.0, 92.0)},
         imds__public_ips=("203.0.113.7",),
     )
-    decision = decide_start(stayed, "eip", LAG_SECONDS)
+    decision = decide_start(stayed, "eip")
     assert (decision.outcome, decision.term) == ("granted", 3)
     assert "has been on this instance" in decision.reason
     insufficient_evidence: list[dict[str, Any]] = [
-        {"now": 91.9 + LAG_SECONDS},  # the metadata service may lag
+        {"now": 91.9 + METADATA_LAG_SECONDS},  # the metadata service may lag
         {"imds__public_ips": None},  # IMDS no longer responds
         {"imds__public_ips": ("198.51.100.1",)},
         {
@@ -114,7 +113,7 @@ def test_start_without_status_is_granted_if_the_ip_stayed() -> None:
         {"arbiter__status": with_reports(status(None), {PEER: (1, 5)})},
     ]
     for changes in insufficient_evidence:
-        assert decide_start(with_fields(stayed, **changes), "eip", LAG_SECONDS).outcome == "waiting"
+        assert decide_start(with_fields(stayed, **changes), "eip").outcome == "waiting"
 
 
 def test_start_is_refused_if_a_reachable_holder_runs_the_resource() -> None:
@@ -122,7 +121,7 @@ def test_start_is_refused_if_a_reachable_holder_runs_the_resource() -> None:
     rejoined = build_starting_state(
         arbiter__status=status(PEER), pacemaker=peer_running, arbiter__report_seen_at={PEER: 99.0}
     )
-    decision = decide_start(rejoined, "eip", LAG_SECONDS)
+    decision = decide_start(rejoined, "eip")
     assert decision.outcome == "refused"
     assert "already running on that node" in decision.reason
     for changes in (
@@ -131,9 +130,7 @@ def test_start_is_refused_if_a_reachable_holder_runs_the_resource() -> None:
         {"pacemaker": with_fields(peer_running, membership__members=("n1",))},
         {"poll__read_at": 89.0},
     ):
-        assert (
-            decide_start(with_fields(rejoined, **changes), "eip", LAG_SECONDS).outcome == "waiting"
-        )
+        assert decide_start(with_fields(rejoined, **changes), "eip").outcome == "waiting"
 
 
 @pytest.mark.parametrize(
@@ -152,7 +149,7 @@ def test_start_follows_only_the_reply_to_its_own_claim(
     reply: Reply, outcome: str, message: str
 ) -> None:
     snapshot = build_starting_state(arbiter__status=status(PEER, replies={ME: reply}), now=95.5)
-    decision = decide_start(snapshot, "eip", LAG_SECONDS)
+    decision = decide_start(snapshot, "eip")
     assert decision.outcome == outcome
     assert message in decision.reason
 
@@ -216,7 +213,10 @@ UNREADABLE: dict[str, Any] = {"errors__status_read": "timeout: x", "arbiter__rea
 def test_monitor_reports_a_loss_only_on_positive_evidence(
     changes: dict[str, Any], outcome: str
 ) -> None:
-    assert decide_monitor(build_started_state(**changes), "eip", LAG_SECONDS).outcome == outcome
+    assert (
+        decide_monitor(build_started_state(**changes), "eip", MONITOR_LAG_SECONDS).outcome
+        == outcome
+    )
 
 
 def build_table_status(
@@ -242,18 +242,13 @@ def build_table_status(
 def test_terms_are_compared_only_within_one_table(arbiter_status: Any, lost: bool) -> None:
     action = LastAction("started", 80.0, term=3, public_ip="203.0.113.7", table_id="t")
     snapshot = build_started_state(arbiter__status=arbiter_status, last_actions={"eip": action})
-    assert (decide_monitor(snapshot, "eip", LAG_SECONDS).outcome == "lost") is lost
+    assert (decide_monitor(snapshot, "eip", MONITOR_LAG_SECONDS).outcome == "lost") is lost
     assert has_lost_grant(snapshot, "eip") is lost
 
 
 def test_granted_start_records_the_table_id() -> None:
     arbiter_status = dataclasses.replace(status(ME), table_id="t")
-    assert (
-        decide_start(
-            build_starting_state(arbiter__status=arbiter_status), "eip", LAG_SECONDS
-        ).table_id
-        == "t"
-    )
+    assert decide_start(build_starting_state(arbiter__status=arbiter_status), "eip").table_id == "t"
 
 
 def test_refused_start_is_retried_only_when_the_arbiter_unblocks_it() -> None:
@@ -283,14 +278,10 @@ def test_failure_is_cleared_once_pacemaker_no_longer_shows_it() -> None:
 
 def test_start_without_the_ip_requires_a_fresh_reply() -> None:
     early = status(ME, phase="moving", replies={ME: Reply("early", 1, 9)})
-    decision = decide_start(
-        build_starting_state(arbiter__status=early, now=96.0), "eip", LAG_SECONDS
-    )
+    decision = decide_start(build_starting_state(arbiter__status=early, now=96.0), "eip")
     assert (decision.outcome, decision.public_ip) == ("granted", "")
     assert (
-        decide_start(
-            build_starting_state(arbiter__status=early, now=97.0), "eip", LAG_SECONDS
-        ).outcome
+        decide_start(build_starting_state(arbiter__status=early, now=97.0), "eip").outcome
         == "waiting"
     )
 
@@ -308,7 +299,7 @@ def test_unconfirmed_start_survives_a_higher_term_until_the_ip_leaves() -> None:
         ({"eip": ImdsObservation(False, 90.0, 94.0)}, False),
     ):
         seen = with_fields(snapshot, imds__observations=absent)
-        assert (decide_monitor(seen, "eip", LAG_SECONDS).outcome == "lost") is lost
+        assert (decide_monitor(seen, "eip", MONITOR_LAG_SECONDS).outcome == "lost") is lost
         assert has_lost_grant(seen, "eip") is lost
 
 
@@ -321,21 +312,15 @@ def test_start_falls_back_on_imds_if_the_status_is_not_updated() -> None:
         imds__observations={"eip": ImdsObservation(True, 81.0, 81.0)},
         arbiter__read_at=99.9,
     )
-    assert decide_start(waiting, "eip", LAG_SECONDS).outcome == "granted", "this node is the holder"
+    assert decide_start(waiting, "eip").outcome == "granted", "this node is the holder"
     before_timeout = with_fields(waiting, now=89.9, arbiter__read_at=89.8)
-    assert decide_start(before_timeout, "eip", LAG_SECONDS).outcome == "waiting", (
-        "a reply may still arrive"
-    )
+    assert decide_start(before_timeout, "eip").outcome == "waiting", "a reply may still arrive"
     lost = with_fields(waiting, arbiter__status=status(PEER))
-    assert (
-        decide_start(dataclasses.replace(lost, now=90.5), "eip", LAG_SECONDS).outcome == "waiting"
-    )
+    assert decide_start(dataclasses.replace(lost, now=90.5), "eip").outcome == "waiting"
     moved_manually = with_fields(
         lost, imds__observations={"eip": ImdsObservation(True, 95.0, 95.0, True)}
     )
-    assert decide_start(moved_manually, "eip", LAG_SECONDS).outcome == "granted", (
-        "an operator moved the IP"
-    )
+    assert decide_start(moved_manually, "eip").outcome == "granted", "an operator moved the IP"
 
 
 @pytest.mark.parametrize("unconfirmed", [False, True])
@@ -346,10 +331,10 @@ def test_service_keeps_running_until_ec2_has_moved_the_ip(unconfirmed: bool) -> 
         arbiter__report_seen_at={PEER: 98.0},
         last_actions={"eip": action},
     )
-    assert decide_monitor(snapshot, "eip", LAG_SECONDS).outcome == "unknown"
+    assert decide_monitor(snapshot, "eip", MONITOR_LAG_SECONDS).outcome == "unknown"
     assert not has_lost_grant(snapshot, "eip")
     moved = with_fields(snapshot, imds__observations={"eip": ImdsObservation(False, 98.0, 99.0)})
-    assert decide_monitor(moved, "eip", LAG_SECONDS).outcome == "lost"
+    assert decide_monitor(moved, "eip", MONITOR_LAG_SECONDS).outcome == "lost"
 
 
 def test_unconfirmed_overlay_start_loses_to_a_move_to_a_reporting_node() -> None:
@@ -357,7 +342,7 @@ def test_unconfirmed_overlay_start_loses_to_a_move_to_a_reporting_node() -> None
     snapshot = build_started_state(
         arbiter__status=status(PEER, term=4, phase="moving"), last_actions={"eip": action}
     )
-    assert decide_monitor(snapshot, "eip", LAG_SECONDS).outcome == "unknown"
+    assert decide_monitor(snapshot, "eip", MONITOR_LAG_SECONDS).outcome == "unknown"
     peer_reporting = with_fields(snapshot, arbiter__report_seen_at={PEER: 98.0})
-    assert decide_monitor(peer_reporting, "eip", LAG_SECONDS).outcome == "lost"
+    assert decide_monitor(peer_reporting, "eip", MONITOR_LAG_SECONDS).outcome == "lost"
     assert has_lost_grant(peer_reporting, "eip")

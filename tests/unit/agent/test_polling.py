@@ -15,6 +15,11 @@ from eip_agent.ownership import ABSENCE_SECONDS, find_lost_peers
 from eip_agent.resources import ImdsPoller
 from eip_agent.state_store import StateStore
 from eip_agent.system import CommandResult
+from eip_agent.timing import (
+    FAST_REPORT_INTERVAL_SECONDS,
+    REPORT_INTERVAL_SECONDS,
+    STATUS_POLL_SECONDS,
+)
 from eip_contract.state import ClusterStatus
 
 from tests.support.agent.builders import PEER, status, with_reports, with_view
@@ -66,8 +71,8 @@ class Pollers:
         self.changes: list[float] = []
         self.log = capture_log()
         tracker = StatusTracker(self.store, settings)
-        self.status_poller = StatusPoller(self.store, settings, arbiter, tracker)
-        self.imds_poller = ImdsPoller(self.store, settings, metadata, arbiter)
+        self.status_poller = StatusPoller(self.store, arbiter, tracker)
+        self.imds_poller = ImdsPoller(self.store, metadata, arbiter)
 
     def read(self, public_ips: tuple[str, ...] | None, after: float) -> tuple[float, float] | None:
         """Poll IMDS `after` seconds later. Return the first and last time of an absence, if any."""
@@ -125,12 +130,12 @@ def test_imds_is_polled_rapidly_when_arbiter_names_another_holder(
     """If only IMDS justified a start, only IMDS can show that the address is lost."""
     pollers.public_ips, pollers.status = HERE, status("i-1")
     pollers.status_poller.poll()
-    assert pollers.imds_poller.poll() == Settings().report_seconds
+    assert pollers.imds_poller.poll() == REPORT_INTERVAL_SECONDS
     pollers.store.metadata_wake.clear()
     pollers.now, pollers.status = pollers.now + 1.0, status(PEER)
     pollers.status_poller.poll()
     assert pollers.store.metadata_wake.is_set(), "the IMDS poller wakes immediately"
-    assert pollers.imds_poller.poll() == Settings().fast_report_seconds
+    assert pollers.imds_poller.poll() == FAST_REPORT_INTERVAL_SECONDS
 
 
 def test_unregistered_instance_is_logged_once_per_occurrence(pollers: Pollers) -> None:
@@ -192,8 +197,8 @@ def test_address_arrival_is_detected_only_after_an_absence_during_the_same_start
 
 def test_status_is_polled_rapidly_while_a_failover_request_is_pending(pollers: Pollers) -> None:
     """The target node must remove its constraints as soon as the request ends."""
-    pollers.store.report_interval_seconds = Settings().report_seconds
+    pollers.store.report_interval_seconds = REPORT_INTERVAL_SECONDS
     pollers.status = status(PEER)
-    assert pollers.status_poller.poll() == Settings().status_seconds
+    assert pollers.status_poller.poll() == STATUS_POLL_SECONDS
     pollers.status = status(PEER, request_id="ops-1", request_target="i-1")
-    assert pollers.status_poller.poll() == Settings().fast_report_seconds
+    assert pollers.status_poller.poll() == FAST_REPORT_INTERVAL_SECONDS

@@ -23,7 +23,7 @@ from tests.support.agent.builders import (
 from tests.support.agent.records import with_fields
 
 Changes = dict[str, Any]
-IP, LAG_SECONDS = "203.0.113.7", 45.0
+IP = "203.0.113.7"
 ON_PEER = {"eip": frozenset({"n2"})}
 MANUAL_START = {"eip": LastAction("started", 90.0, term=3, unconfirmed=True)}
 NEWER_GRANT: Changes = {"pacemaker__membership__grants": {("eip", "n2"): Grant("", 4)}}
@@ -100,7 +100,7 @@ def test_monitor_yields_to_a_peer_with_a_newer_grant(changes: Changes, is_lost: 
     snapshot = build_node_state(
         pacemaker__resources__running_on=ON_PEER, imds__public_ips=(), **NEWER_GRANT, **started()
     )
-    decision = decide_monitor(with_fields(snapshot, **changes), "eip", LAG_SECONDS)
+    decision = decide_monitor(with_fields(snapshot, **changes), "eip")
     assert (decision.outcome == "lost") is is_lost
 
 
@@ -132,7 +132,7 @@ def test_monitor_yields_to_the_previous_holder_if_the_move_is_stuck(
         pacemaker__resources__blocked={"eip"},
         **started(public_ip=""),
     )
-    decision = decide_monitor(with_fields(snapshot, **changes), "eip", LAG_SECONDS)
+    decision = decide_monitor(with_fields(snapshot, **changes), "eip")
     assert (decision.outcome == "lost") is is_lost
 
 
@@ -151,7 +151,7 @@ OVERLAY_RESTART = build_node_state(
 
 @pytest.mark.parametrize("restart", [ELASTIC_RESTART, OVERLAY_RESTART], ids=["elastic", "overlay"])
 def test_restart_reuses_the_last_grant_only_if_no_peer_can_have_the_ip(restart: NodeState) -> None:
-    decision = decide_start(restart, "eip", LAG_SECONDS)
+    decision = decide_start(restart, "eip")
     assert (decision.outcome, decision.term, decision.unconfirmed) == ("granted", 3, False)
     insufficient_evidence: list[Changes] = [
         {"poll__read_at": 98.9},
@@ -167,7 +167,7 @@ def test_restart_reuses_the_last_grant_only_if_no_peer_can_have_the_ip(restart: 
         {"history__uncontested": {}, "imds__observations": {}},
     ]
     for changes in insufficient_evidence:
-        outcome = decide_start(with_fields(restart, **changes), "eip", LAG_SECONDS).outcome
+        outcome = decide_start(with_fields(restart, **changes), "eip").outcome
         assert outcome == "waiting", changes
 
 
@@ -177,7 +177,7 @@ def test_restart_reuses_a_manual_failover_unless_the_arbiter_has_moved_the_ip_si
         restart = with_fields(
             OVERLAY_RESTART, history__uncontested=MANUAL_START, arbiter__status=known
         )
-        decision = decide_start(restart, "eip", LAG_SECONDS)
+        decision = decide_start(restart, "eip")
         assert (decision.outcome, decision.unconfirmed) == expected
 
 
@@ -189,7 +189,7 @@ def test_start_after_a_merge_is_abandoned_only_for_a_holder_that_can_restart() -
         pacemaker__membership__online=frozenset({"n1", "n2"}),
         **NEWER_GRANT,
     )
-    assert decide_start(stalled, "eip", LAG_SECONDS).outcome == "abandoned"
+    assert decide_start(stalled, "eip").outcome == "abandoned"
     reasons_to_wait: list[Changes] = [
         {"now": 99.9},
         {"history__joined_at": 39.0},
@@ -202,7 +202,7 @@ def test_start_after_a_merge_is_abandoned_only_for_a_holder_that_can_restart() -
         {"pacemaker__resources__running_on": ON_PEER},
     ]
     for changes in reasons_to_wait:
-        outcome = decide_start(with_fields(stalled, **changes), "eip", LAG_SECONDS).outcome
+        outcome = decide_start(with_fields(stalled, **changes), "eip").outcome
         assert outcome == "waiting", changes
 
 

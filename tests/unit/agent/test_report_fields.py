@@ -6,7 +6,6 @@ import dataclasses
 from typing import Any
 
 import pytest
-from eip_agent.config import Settings
 from eip_agent.node_state import ClusterView, LastAction
 from eip_agent.ownership import find_lost_peers, get_resource_state
 from eip_agent.report_rules import (
@@ -30,8 +29,6 @@ from tests.support.agent.builders import (
     with_view,
 )
 from tests.support.agent.records import with_fields
-
-SETTINGS = Settings()
 
 
 def test_healthy_cluster_has_no_suspects() -> None:
@@ -180,9 +177,7 @@ def test_starting_resource_is_claimed_when_pacemaker_state_is_unknown() -> None:
 def test_report_interval_grows_with_the_age_of_a_claim(
     claim_age: float, suspects: tuple[str, ...], seconds: float
 ) -> None:
-    interval = choose_report_interval(
-        build_node_state(), SETTINGS, frozenset(suspects), ("eip",), claim_age
-    )
+    interval = choose_report_interval(build_node_state(), frozenset(suspects), ("eip",), claim_age)
     assert interval == seconds
 
 
@@ -199,7 +194,7 @@ def test_refused_start_causes_fast_reporting_while_the_resource_runs_nowhere(
     changes: dict[str, Any], seconds: float
 ) -> None:
     snapshot = with_fields(build_node_state(pending_cleanups=frozenset({"eip"})), **changes)
-    assert choose_report_interval(snapshot, SETTINGS, frozenset(), ()) == seconds
+    assert choose_report_interval(snapshot, frozenset(), ()) == seconds
 
 
 def test_health_failures_are_omitted_after_a_failed_poll() -> None:
@@ -227,9 +222,7 @@ def test_health_failures_are_omitted_after_a_failed_poll() -> None:
 def test_report_interval_depends_on_the_node_state(
     changes: dict[str, Any], suspects: tuple[str, ...], pending: tuple[str, ...], seconds: float
 ) -> None:
-    interval = choose_report_interval(
-        build_node_state(**changes), SETTINGS, frozenset(suspects), pending
-    )
+    interval = choose_report_interval(build_node_state(**changes), frozenset(suspects), pending)
     assert interval == seconds
 
 

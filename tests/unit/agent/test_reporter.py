@@ -46,7 +46,7 @@ class Node:
 
     def __init__(self, folder: Path) -> None:
         self.publisher = FakePublisher()
-        self.settings = Settings(cluster_id="classic", node_name="n1", report_seconds=7.0)
+        self.settings = Settings(cluster_id="classic", node_name="n1")
         self.store = StateStore("n1", ME, RuntimeFiles(str(folder)))
         self.reporter = Reporter(
             self.store,
@@ -95,7 +95,7 @@ def test_shutdown_report_announces_the_steady_state_interval(node: Node) -> None
     assert claims.next_report_within_ms < 1_000
     node.reporter.shut_down()
     last = node.publisher.reports[-1]
-    assert (last.cause, last.next_report_within_ms) == ("shutdown", 7_000)
+    assert (last.cause, last.next_report_within_ms) == ("shutdown", 10_000)
 
 
 def test_claim_interval_resets_when_the_holder_changes_or_a_peer_is_lost(
@@ -118,7 +118,7 @@ def test_claim_interval_resets_when_the_holder_changes_or_a_peer_is_lost(
         now[0] += elapsed
         claims |= changes
         intervals_ms.append(node.report(**claims).next_report_within_ms)
-    assert intervals_ms == [250, 1_000, 7_000, 250, 1_000, 250]
+    assert intervals_ms == [250, 1_000, 10_000, 250, 1_000, 250]
 
 
 def test_age_of_a_start_resets_when_pacemaker_state_becomes_unknown(

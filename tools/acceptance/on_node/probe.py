@@ -173,11 +173,9 @@ def send_event(source: str) -> str:
         "DetailType": "Node Report",
         "Detail": json.dumps({"acceptance": "This report is intentionally invalid."}),
     }
-    settings = dataclasses.replace(settings, read_seconds=10.0)
+    client = ServiceClient("events", "1.1", settings, credentials, AwsClock(), read_seconds=10.0)
     try:
-        response = ServiceClient("events", "1.1", settings, credentials, AwsClock()).call(
-            "AWSEvents.PutEvents", {"Entries": [entry]}
-        )
+        response = client.call("AWSEvents.PutEvents", {"Entries": [entry]})
     except AwsError as error:
         return str(error)
     (result,) = response["Entries"]

@@ -210,18 +210,15 @@ def _change_route_manually(ctx: SolutionContext) -> None:
 
 
 @contextlib.contextmanager
-def start_cluster(variant: str, options: Options, **settings: str) -> Iterator[SolutionContext]:
-    """Start a cluster with the variant's solution and the type of IP that it manages.
-
-    `settings` go into eip-agent.conf, so only the variants of EIP Arbiter accept them.
-    """
+def start_cluster(variant: str, options: Options) -> Iterator[SolutionContext]:
+    """Start a cluster with the variant's solution and the type of IP that it manages."""
     is_overlay = variant in OVERLAY_VARIANTS
     with real_cluster(
         token_ms=options.token_ms,
         resources=() if is_overlay else None,
         overlays={RESOURCE: OVERLAY_IP} if is_overlay else None,
     ) as environment:
-        solution = SOLUTIONS[variant](**settings)
+        solution = SOLUTIONS[variant]()
         solution.install(environment)
         yield SolutionContext(environment, solution)
 

@@ -36,6 +36,7 @@ from eip_agent.aws.http import (
 )
 from eip_agent.config import Settings
 from eip_agent.system import REAL_SYSTEM, System
+from eip_agent.timing import CONNECT_TIMEOUT_SECONDS, READ_TIMEOUT_SECONDS
 
 FUNCTION_TIMEOUT_SECONDS = 9
 """The Lambda timeout of the arbiter's function, which responds only after EC2 has moved the IP."""
@@ -109,22 +110,24 @@ class ServiceClient:
         settings: Settings,
         credentials: CredentialProvider,
         clock: AwsClock,
+        *,
+        read_seconds: float = READ_TIMEOUT_SECONDS,
     ) -> None:
         """Create a client. It connects on the first call.
 
         Args:
             service: The AWS service name, such as "events". Pass "lambda" for a function URL.
             json_version: AWS's JSON protocol version, "1.0" or "1.1". Pass "" for a function URL.
-            settings: The region, the endpoints and the timeouts.
+            settings: The region and the endpoints.
             credentials: The source of credentials, which is consulted for each call.
             clock: The clock for signatures. Each response synchronizes it.
+            read_seconds: The timeout for a complete response.
         """
         self._service, self._json_version, self._region = service, json_version, settings.region
         self._credentials, self._clock = credentials, clock
         self._endpoints = EndpointSelector(service, settings)
         self._connections: dict[Endpoint, HttpConnection] = {}
-        self._connect_seconds = settings.connect_seconds
-        self._read_seconds = settings.read_seconds
+        self._read_seconds = read_seconds
         if not json_version:
             # This client calls a function URL, which responds only after the function has run.
             self._read_seconds += FUNCTION_TIMEOUT_SECONDS
@@ -219,7 +222,7 @@ class ServiceClient:
     def _get_connection(self, endpoint: Endpoint) -> HttpConnection:
         """Return the connection to `endpoint`, which is created on first use."""
         if endpoint not in self._connections:
-            timeouts = self._connect_seconds, self._read_seconds
+            timeouts = CONNECT_TIMEOUT_SECONDS, self._read_seconds
             connection = HttpConnection(endpoint.url, *timeouts, endpoint.family, endpoint.proxy)
             self._connections[endpoint] = connection
         return self._connections[endpoint]

@@ -53,6 +53,7 @@ from eip_agent.system import (
     run_command,
 )
 from eip_agent.task import contain_errors
+from eip_agent.timing import LINK_POLL_SECONDS, REPORT_INTERVAL_SECONDS
 
 logger = Logger(__name__)
 
@@ -61,9 +62,8 @@ _STARTING_POLL_SECONDS = 0.5
 # The Pacemaker poll interval while the cluster is degraded or changing.
 _FAST_POLL_SECONDS = 2.0
 
-# The grace period for failed polls covers at least this time and this many regular poll intervals.
-_MIN_GRACE_SECONDS = 30.0
-_MIN_GRACE_POLLS = 3
+# How long the last successful result stays valid while polls fail. This is three regular polls.
+_GRACE_SECONDS = 30.0
 # The grace period is shorter if a group is only partially started. Such a group provides no
 # service, and Pacemaker will not start the remaining members if it has crashed.
 _PARTIAL_GROUP_GRACE_SECONDS = 5.0
@@ -124,8 +124,6 @@ class ClusterMonitor:
         self._link_query = CallStatus("poll_corosync_links", store.system.monotonic)
         self._quorum = QuorumMode(store.system)
         self._probe_check = ProbeCheck(store.system)
-        # How long the last successful result stays valid while polls fail.
-        self._grace_seconds = max(_MIN_GRACE_SECONDS, _MIN_GRACE_POLLS * settings.report_seconds)
         # When a Pacemaker poll first failed, or None if none has. It is never reset. Polls while
         # Corosync is stopped do not count.
         self._first_failure_at: float | None = None
@@ -190,7 +188,7 @@ class ClusterMonitor:
             or view.is_in_transition
             or previous.pacemaker.is_in_transition
         )
-        return _FAST_POLL_SECONDS if needs_attention else self._settings.report_seconds
+        return _FAST_POLL_SECONDS if needs_attention else REPORT_INTERVAL_SECONDS
 
     def _forget_replaced_resources(self, view: ClusterView, polled_at: float) -> None:
         """Discard the last action of each resource that now uses another resource agent.
@@ -242,7 +240,7 @@ class ClusterMonitor:
             state in ("stopped", "unknown") and (group, "started") in member_states
             for group, state in member_states
         )
-        grace_seconds = _PARTIAL_GROUP_GRACE_SECONDS if has_partial_group else self._grace_seconds
+        grace_seconds = _PARTIAL_GROUP_GRACE_SECONDS if has_partial_group else _GRACE_SECONDS
         return now - grace_started_at < grace_seconds
 
     @staticmethod
@@ -367,7 +365,7 @@ class ClusterMonitor:
                 )
                 self._store.update(pacemaker=view, corosync=corosync)
             self._store.cluster_wake.set()
-        return self._settings.link_seconds
+        return LINK_POLL_SECONDS
 
     def _read_links(
         self, snapshot: NodeState, peer_ids: Iterable[int]
@@ -384,7 +382,7 @@ class ClusterMonitor:
         except LinkQueryError as error:
             self._link_query.record_failure("unreadable", str(error))
             self._store.update_record("corosync", query_failed=True)
-            if polled_at - self._links_read_at < self._grace_seconds:
+            if polled_at - self._links_read_at < _GRACE_SECONDS:
                 # Keep the last result during the grace period.
                 return snapshot.corosync.links, snapshot.corosync.is_stopped
             return None, False

@@ -43,6 +43,7 @@ from eip_agent.pacemaker.forecast.updater import ForecastUpdater, Predictor, pre
 from eip_agent.pacemaker.service_monitor import ServiceMonitor, ServiceReader
 from eip_agent.state_store import StateStore
 from eip_agent.task import Task, check_timeout
+from eip_agent.timing import CLAIM_INTERVAL_SECONDS, REPORT_INTERVAL_SECONDS
 
 logger = Logger(__name__)
 
@@ -120,7 +121,7 @@ class PacemakerSource:
         *,
         clock: AwsClock,
     ) -> None:
-        self._store, self._settings = store, settings
+        self._store = store
         self._clock = clock
         self._system = system = store.system
 
@@ -129,7 +130,7 @@ class PacemakerSource:
             store.runtime_files, settings.resources, writer, system.monotonic()
         )
         self._merge_bans = MergeBans(writer, system)
-        self._duplicates = DuplicateCleanup(writer, self._merge_bans, settings.metadata_lag_seconds)
+        self._duplicates = DuplicateCleanup(writer, self._merge_bans)
         self._reprobe = Reprobe(writer)
         self._stale_probes = StaleProbeCleanup(writer)
         self._fatal_starts = FatalStartCleanup(settings.resources, writer, system)
@@ -266,11 +267,11 @@ class PacemakerSource:
         self._move_bans.step(snapshot)
         self._obsolete_health.step(snapshot)
         if snapshot.failover_requests:
-            # An operator is waiting for a move. `claim_seconds` is the shortest report interval.
-            return self._settings.claim_seconds
+            # An operator is waiting for a move. Use the shortest report interval.
+            return CLAIM_INTERVAL_SECONDS
         if self._move_bans.has_bans or self._writer.has_postponed_changes():
             return _FAST_ACTION_INTERVAL_SECONDS
         # A shortened report interval means that something needs attention, such as a missing peer.
-        if pending_cleanups or self._store.report_interval_seconds < self._settings.report_seconds:
+        if pending_cleanups or self._store.report_interval_seconds < REPORT_INTERVAL_SECONDS:
             return _FAST_ACTION_INTERVAL_SECONDS
         return _STEADY_ACTION_INTERVAL_SECONDS

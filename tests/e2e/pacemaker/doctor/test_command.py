@@ -134,7 +134,7 @@ def test_doctor_names_each_unreachable_endpoint(node: FakeNode) -> None:
 
 
 def test_invalid_settings_are_a_failure_and_local_checks_still_run(node: FakeNode) -> None:
-    result = run_doctor(node, "--json", report_seconds="x")
+    result = run_doctor(node, "--json", endpoints="x")
     assert result.returncode == 1
     assert parse_levels(result)["Settings"] == "failure"
     assert parse_levels(result)["Corosync token"] == "ok"

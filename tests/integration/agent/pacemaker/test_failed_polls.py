@@ -52,7 +52,7 @@ class Node:
             links=SimpleNamespace(read=self._read),
         )
         tracker = StatusTracker(self.store, Settings())
-        self.status_poller = StatusPoller(self.store, Settings(), self.arbiter, tracker)
+        self.status_poller = StatusPoller(self.store, self.arbiter, tracker)
 
     def poll(self, view: ClusterView, after: float = 0.0) -> NodeState:
         """Advance the clock by `after` seconds, then poll the links and Pacemaker."""

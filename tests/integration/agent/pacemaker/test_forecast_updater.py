@@ -17,6 +17,7 @@ from eip_agent.report_rules import PLACEMENT_MAX_AGE_SECONDS, describe_resource
 from eip_agent.state_store import StateStore
 from eip_agent.system import CommandError, CommandResult
 from eip_agent.task import RETRY_SECONDS, contain_errors
+from eip_agent.timing import CLAIM_INTERVAL_SECONDS, REPORT_INTERVAL_SECONDS
 from eip_contract.report import ReasonCode, ResourceState
 
 from tests.support.agent.builders import status, with_view
@@ -148,9 +149,9 @@ def test_transition_postpones_forecast_for_a_limited_time(harness: Harness) -> N
 def test_claim_postpones_forecast(harness: Harness) -> None:
     harness.run_for(60)
     harness.set_crm_mon("the other node is lost")
-    harness.store.report_interval_seconds = Settings().claim_seconds
+    harness.store.report_interval_seconds = CLAIM_INTERVAL_SECONDS
     assert harness.run_for(20) == []
-    harness.store.report_interval_seconds = Settings().report_seconds
+    harness.store.report_interval_seconds = REPORT_INTERVAL_SECONDS
     assert harness.run_for(20) == [0]
 
 

@@ -48,7 +48,7 @@ class Agent:
         self.pacemaker = FakePacemaker()
         self.pacemaker.dc_state = dc_state
         self.bans = MergeBans(self.pacemaker.writer, self.pacemaker)
-        self.cleanup = DuplicateCleanup(self.pacemaker.writer, self.bans, 45.0)
+        self.cleanup = DuplicateCleanup(self.pacemaker.writer, self.bans)
 
     def run(self, times: Iterable[int], changes: Changes) -> tuple[int, list[str]] | None:
         """Return the first of the times at which the agent changes the CIB, with the changes."""

@@ -13,6 +13,7 @@ from eip_agent.runtime_files import RuntimeFiles
 from eip_agent.state_store import StateStore
 from eip_agent.system import CommandResult, System
 from eip_agent.task import contain_errors
+from eip_agent.timing import REPORT_INTERVAL_SECONDS
 
 NOW = 1000.0
 
@@ -24,7 +25,7 @@ class StoppedClock(System):
 
 def build_source(folder: Path) -> tuple[PacemakerSource, StateStore]:
     store = StateStore("n1", "i-1", RuntimeFiles(str(folder)), StoppedClock())
-    store.report_interval_seconds = Settings.report_seconds
+    store.report_interval_seconds = REPORT_INTERVAL_SECONDS
     environment = Mock()
     environment.crm_mon.poll.return_value = ClusterView(), ""
     return PacemakerSource(store, Settings(), environment, clock=Mock()), store

@@ -56,13 +56,10 @@ class _Removal(NamedTuple):
 
 
 class DuplicateCleanup:
-    """Removes the failed and stale instances of IP resources that are active on multiple nodes.
+    """Removes the failed and stale instances of IP resources that are active on multiple nodes."""
 
-    `lag_seconds` is the longest time that the instance metadata may take to show a move of an IP.
-    """
-
-    def __init__(self, writer: CibWriter, bans: MergeBans, lag_seconds: float) -> None:
-        self._writer, self._bans, self._lag_seconds = writer, bans, lag_seconds
+    def __init__(self, writer: CibWriter, bans: MergeBans) -> None:
+        self._writer, self._bans = writer, bans
         self._due_at: dict[_Removal, float] = {}
 
     def step(self, snapshot: NodeState) -> None:
@@ -123,7 +120,7 @@ class DuplicateCleanup:
         if action is None or action.state != "started":
             # Pacemaker can miss the result of the monitor that found the loss.
             return action is not None and bool(action.loss_reason)
-        return decide_monitor(snapshot, resource, self._lag_seconds).outcome == "lost"
+        return decide_monitor(snapshot, resource).outcome == "lost"
 
     def _remove(self, snapshot: NodeState, removal: _Removal) -> bool:
         """Erase Pacemaker's record of an instance. Return False if that was postponed."""

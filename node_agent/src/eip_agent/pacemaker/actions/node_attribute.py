@@ -52,7 +52,7 @@ class NodeAttribute:
 
     def step(self, snapshot: NodeState) -> None:
         """Write the attribute if Pacemaker does not show the correct value."""
-        is_reporting = is_arbiter_receiving(snapshot, self._settings)
+        is_reporting = is_arbiter_receiving(snapshot)
         # Determine what the attribute's current value in Pacemaker says about this node.
         shows_id = snapshot.instance_id in snapshot.membership.instance_ids
         shows_reporting = snapshot.node_name in snapshot.membership.reporting

@@ -24,6 +24,7 @@ from eip_agent.pacemaker.forecast.placement import build_unknown_placements, pre
 from eip_agent.pacemaker.forecast.requirements import find_unmet
 from eip_agent.state_store import StateStore
 from eip_agent.system import QUERY_TIMEOUT_SECONDS
+from eip_agent.timing import FAST_REPORT_INTERVAL_SECONDS
 
 _MIN_STEP_SECONDS = 1.0
 _FOLLOW_UP_SECONDS = 3.0
@@ -118,7 +119,7 @@ class ForecastUpdater:
     def _should_wait(self, snapshot: NodeState) -> bool:
         """Return True if a forecast could slow down a start, or would soon be outdated."""
         # The node reports this often only while it waits for the arbiter, and for at most 30 s.
-        is_claiming = self._store.report_interval_seconds < self._settings.fast_report_seconds
+        is_claiming = self._store.report_interval_seconds < FAST_REPORT_INTERVAL_SECONDS
         is_overdue = snapshot.now - self._due_at >= SETTLING_SECONDS
         return is_claiming or (snapshot.pacemaker.is_in_transition and not is_overdue)
 

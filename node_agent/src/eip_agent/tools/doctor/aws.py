@@ -32,6 +32,7 @@ from eip_agent.aws.http import AwsError, EndpointSelector, HttpConnection
 from eip_agent.aws.imds import CredentialCache, Identity, ImdsClient
 from eip_agent.config import Settings
 from eip_agent.system import QUERY_TIMEOUT_SECONDS, run_command
+from eip_agent.timing import CONNECT_TIMEOUT_SECONDS, READ_TIMEOUT_SECONDS
 from eip_agent.tools.doctor.arbiter_state import ARBITER_CHECK, CLUSTER_TAG, check_arbiter_state
 from eip_agent.tools.doctor.findings import (
     DYNAMODB,
@@ -236,8 +237,8 @@ def check_endpoints(settings: Settings) -> tuple[dict[str, HttpConnection], list
         for endpoint in EndpointSelector(service, settings).order():
             connection = HttpConnection(
                 endpoint.url,
-                settings.connect_seconds,
-                settings.read_seconds,
+                CONNECT_TIMEOUT_SECONDS,
+                READ_TIMEOUT_SECONDS,
                 endpoint.family,
                 endpoint.proxy,
             )
