@@ -90,7 +90,7 @@ def build_deb(work_dir: Path, output_dir: Path, version: str) -> Path:
         for path in files
     ]
     _write_file(control_dir / "md5sums", "".join(checksums).encode(), 0o644)
-    for script in ("preinst", "postinst", "prerm", "postrm"):
+    for script in ("postinst", "prerm", "postrm"):
         _write_file(control_dir / script, (PACKAGING_DIR / "deb" / script).read_bytes(), 0o755)
     _write_file(control_dir / "conffiles", (PACKAGING_DIR / "deb/conffiles").read_bytes(), 0o644)
     kilobytes = sum(path.stat().st_size for path in files) // 1024

@@ -9,7 +9,6 @@ archive. layout.py builds it with these members:
     agent.deb, agent.rpm   The packages. An installer built from a Git checkout may lack them.
     tree/                  The agent's files, for an installation without a package.
     postinst               The Debian post-installation script, for the same purpose.
-    preinst                The Debian script that checks whether this node can be upgraded.
 
 The installer validates its input first, and then changes only what differs. It is safe to run it
 again after an interruption.
@@ -67,9 +66,6 @@ def main() -> None:
     acquire_lock()
     # The running script, eip-agent.sh, is also a zip archive that contains the agent.
     with zipfile.ZipFile(sys.argv[0]) as archive:
-        status, output = run_command("sh", "-c", archive.read("preinst").decode())
-        if status != 0:
-            sys.exit(output)
         files = read_archive_files(archive)
         # Remove the sample configuration from `files`, so that it cannot overwrite the real one.
         sample_config = files.pop(CONFIG_PATH)[0]

@@ -96,8 +96,7 @@ def build_installer(version: str, *packages: Path) -> bytes:
     members = {f"tree/{name}": file for name, file in add_manifest(files).items()}
     members["version"] = version.encode(), 0o644
     members["__main__.py"] = (PACKAGING_DIR / "install.py").read_bytes(), 0o644
-    for script in ("preinst", "postinst"):
-        members[script] = (PACKAGING_DIR / "deb" / script).read_bytes(), 0o644
+    members["postinst"] = (PACKAGING_DIR / "deb" / "postinst").read_bytes(), 0o644
     members.update({f"agent{path.suffix}": (path.read_bytes(), 0o644) for path in packages})
     buffer = io.BytesIO()
     # Compression would make the build irreproducible, because zlib versions differ in their output.

@@ -9,10 +9,8 @@ from typing import Any
 import pytest
 from eip_arbiter.config import EC2_READ_SECONDS
 from eip_arbiter.decision.models import Phase
-from eip_contract.state import from_attribute, to_attribute
 
 from tests import ROOT
-from tests.simulation.model.versions import newer_item
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import Invocations
 from tests.support.local_arbiter import LocalArbiter
@@ -120,16 +118,6 @@ def test_move_started_by_old_version_is_resumed_by_new_version(
     assert cluster.world.holder() == "n2"
     assert [m.operation for m in cluster.moves(since)] == ["AssociateAddress"]
     assert cluster.granted_terms() == [1, 2]
-
-
-def test_rolled_back_stack_reads_state_written_by_newer_version(
-    cluster: Cluster, local: LocalArbiter
-) -> None:
-    local.settle_on_n1(cluster)
-    newer = newer_item(from_attribute({"M": cluster.item()}))
-    local.dynamodb.put_item(TableName=cluster.table_name, Item=to_attribute(newer)["M"])
-    local.deliver(local.time_out_n1(cluster))
-    assert cluster.world.holder() == "n2"
 
 
 def test_update_replaces_execution_environments_of_old_version(

@@ -32,7 +32,6 @@ from tests.simulation.faults.schedules import (
     schedule_targeted,
     schedule_transport_outages,
 )
-from tests.simulation.model import versions
 from tests.simulation.product import ROUTE_KIND, Address, RouteSet
 from tools.lab.limits import Limit
 
@@ -66,12 +65,9 @@ OVERLAY_SHARE = 0.2
 PACEMAKER_CRASH_SHARE = 0.25
 """The share of runs in which Pacemaker also crashes."""
 
-MIXED_VERSION_SHARE = 0.125
-"""The share of runs in which the stack or some of the agents have a newer version."""
-
 
 START_SECONDS = (60.0, 60.0, MIN_START_SECONDS)
-"""The resource's start timeout: the documented one, and that of older installations."""
+"""The resource's start timeout: the documented one, and the shortest supported one."""
 
 CHECKED_DURING_RECOVERY = ("drifts", "needed_after_a_refusal")
 
@@ -103,7 +99,6 @@ class Setup:
         overlay: The overlay IPs, or None if all floating IPs are Elastic IPs.
         group: True if the two resources form a Pacemaker group.
         persistent: True if a few faults start and persist. A move in EC2 then takes about a second.
-        newer_component: The component that has a newer version, if any.
         unverified: The node names of a separate Corosync cluster whose instances have the first
             cluster's tag.
     """
@@ -130,20 +125,11 @@ class Setup:
     overlay: Overlay | None = None
     group: bool = False
     persistent: bool = False
-    newer_component: str = ""
     unverified: tuple[str, ...] = ()
 
 
 def make_setup(seed: int) -> Setup:
     """Return the setup for a seed."""
-    setup, feature_rng = _make_single_version_setup(seed), random.Random(f"{seed} versions")
-    if feature_rng.random() < MIXED_VERSION_SHARE:
-        newer_component = feature_rng.choice((versions.STACK, versions.AGENTS))
-        setup = replace(setup, newer_component=newer_component)
-    return setup
-
-
-def _make_single_version_setup(seed: int) -> Setup:
     if random.Random(f"{seed} merges").random() < MERGE_SHARE:
         return make_merge_setup(seed)
     if random.Random(f"{seed} lasts").random() < PERSISTENT_SHARE:

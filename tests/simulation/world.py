@@ -245,7 +245,6 @@ class World:
         if setup.persistent:
             self.region.move_seconds = (0.5, 1.5)
         self.region.has_url = setup.has_function_url
-        self.region.newer_component = setup.newer_component
         if setup.uses_public_ips:
             self.region.ec2.on_change = PublicIpConnectivity(
                 self.clusters, setup.seed

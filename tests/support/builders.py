@@ -20,6 +20,7 @@ from eip_arbiter.decision.models import (
 )
 from eip_contract.reply import SPLIT_BRAIN, Reply
 from eip_contract.report import NodeReport, PacemakerStatus, ResourceState, Suspect
+from eip_contract.service import ServiceInstance, ServiceStatus
 
 NOW = 1_795_352_400_000
 POLICY = Policy(ec2_call_ms=7_000)
@@ -37,7 +38,8 @@ def resource(number: int, changes: dict[str, Any], *, for_ms: int) -> ResourceSt
     """Build the resource's state on node n<number>, and remove its fields from `changes`.
 
     By default, Pacemaker could run the resource there unless the node is unhealthy, and each
-    node's scheduler names its own node as the next node.
+    node's scheduler names its own node as the next node. If the resource is started, its service
+    is running.
     """
     values: dict[str, Any] = {
         "state": "stopped",
@@ -56,6 +58,10 @@ def resource(number: int, changes: dict[str, Any], *, for_ms: int) -> ResourceSt
         "never_started",
     )
     values |= {key: changes.pop(key) for key in [*values, *optional] if key in changes}
+    if values["state"] == "started" and "missing_service" not in values:
+        values.setdefault(
+            "service", ServiceStatus((ServiceInstance(changes.get("node_name", f"n{number}")),))
+        )
     return ResourceState(**values)
 
 
@@ -187,7 +193,7 @@ def node_report(
         node_name=f"n{number}",
         instance_id=instance_id(number),
         availability_zone="eu-central-1a",
-        agent_version="0.3.0",
+        agent_version="0.5.0",
         incarnation=incarnation,
         seq=seq,
         observed_at_ms=NOW,

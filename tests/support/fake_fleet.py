@@ -104,7 +104,7 @@ def build_cluster(
 
 
 def _with_zone_and_version(node: Node) -> Node:
-    report = replace(node.report, agent_version="0.3.0") if node.report else None
+    report = replace(node.report, agent_version="0.5.0") if node.report else None
     return replace(node, zone=node.zone or ZONES.get(node.instance_id, ""), report=report)
 
 

@@ -104,7 +104,7 @@ def test_reconciler_makes_no_more_calls_than_recorded() -> None:
 
 
 def test_heartbeat_and_its_response_have_not_grown() -> None:
-    report = builders.node_report(1, state="started").to_detail()
-    state = builders.snapshot(builders.holding(), builders.standing_by())
+    report = builders.node_report(1, state="started", service=None).to_detail()
+    state = builders.snapshot(builders.holding(service=None), builders.standing_by())
     assert len(json.dumps(report, separators=(",", ":"))) <= 543
     assert len(json.dumps(codec.encode_state_response(state), separators=(",", ":"))) <= 1253

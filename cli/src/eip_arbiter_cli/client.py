@@ -355,13 +355,13 @@ class ControlPlane:
     def _invoke(self, action: str, payload: Mapping[str, Any]) -> dict[str, Any]:
         """Invoke the API function with the payload and return the decoded JSON response.
 
-        If IAM denies a read-only action, this and later reads go to the read-only function, which
-        stacks have had since version 0.4.0. An operator therefore needs only the API function.
+        If IAM denies a read-only action, this and later reads go to the read-only function. An
+        operator therefore needs only the API function.
 
         Raises:
             CommandError: The invocation failed, or the function itself raised an error.
         """
-        can_fall_back = action in READ_ONLY_ACTIONS and "ReadOnlyApiFunction" in self.outputs
+        can_fall_back = action in READ_ONLY_ACTIONS
         if not (can_fall_back and self._is_api_denied):
             try:
                 return self._invoke_function(self.outputs["ApiFunction"], action, payload)

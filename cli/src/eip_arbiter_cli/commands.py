@@ -114,7 +114,6 @@ def list_clusters(context: Context, /, watch: bool, **filters: Any) -> ExitCode:
       eip-arbiter list --problems --zone eu-central-1a
     """
     filters["zone"] = context.control_plane.resolve_zone(filters["zone"] or "")
-    # Omit unused filters, because an older stack refuses fields that it does not know.
     request = {name: value for name, value in filters.items() if value}
 
     def query() -> tuple[Json, RenderableType, ExitCode]:

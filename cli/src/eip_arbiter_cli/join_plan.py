@@ -465,7 +465,6 @@ class JoinPlanner:
     ) -> dict[str, str]:
         """Return the private IPs in a node's tags or else in the arbiter's state, by Elastic IP."""
         members = {member["instance"]: member for member in self.account.status["nodes"]}
-        # Version 0.3.0 of the arbiter does not return this field.
         stored = members.get(node["InstanceId"], {}).get("private_ips", {})
         assigned = list_private_ips(self.interfaces[node["InstanceId"]])
         recorded = {}

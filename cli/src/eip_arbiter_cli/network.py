@@ -59,7 +59,7 @@ def add_client_path(context: Context, response: Json) -> Json:
     else:
         interfaces = {node["InstanceId"]: _select_interface(node) for node in nodes}
         warnings = check_client_path(account, nodes, interfaces, has_elastic_ip=has_elastic_ip)
-    return {**response, "warnings": [*response.get("warnings", ()), *map(asdict, warnings)]}
+    return {**response, "warnings": [*response["warnings"], *map(asdict, warnings)]}
 
 
 def check_client_path(

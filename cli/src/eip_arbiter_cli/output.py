@@ -106,7 +106,7 @@ def render_status(response: Json, *, verbose: bool = False) -> RenderableType:
     """
     table = _create_table("NODE", "ZONE", "ROLE", "ADDRESS", "SERVICE", "REPORT")
     for node in response["nodes"]:
-        table.add_row(*_format_node_row(node, response["addresses"]))
+        table.add_row(*_format_node_row(node))
     details = [
         _describe_address(address, verbose=verbose)
         for address in response["addresses"]
@@ -125,7 +125,7 @@ def _render_timeline(periods: Sequence[Json]) -> Text:
     legend = (f"{char} {name.replace('_', ' ')}" for name, (char, _) in _TIMELINE_SYMBOLS.items())
     text = Text.assemble(("LAST 24 HOURS", "bold"), f"  ({', '.join(legend)})\n")
     for period in periods:
-        char, style = _TIMELINE_SYMBOLS.get(period["state"], _TIMELINE_SYMBOLS["no_data"])
+        char, style = _TIMELINE_SYMBOLS[period["state"]]
         text.append(char * period["slots"], style)
     return text.append(" now")
 
@@ -158,7 +158,7 @@ def render_doctor(response: Json) -> RenderableType:
 
 
 def render_warnings(response: Json) -> list[Text]:
-    """Render one line for each item of `warnings`. A 0.3.0 stack does not send that field."""
+    """Render one line for each item of `warnings`, which a repeated dry run does not have."""
     return [
         Text(f"Warning: {warning['message']}", SEVERITY_STYLES["warning"])
         for warning in response.get("warnings", ())
@@ -204,16 +204,14 @@ def _format_address_row(address: Json) -> list[str]:
     return [format_address(address), active_node, since, address.get("failover", "unknown")]
 
 
-def _format_node_row(node: Json, addresses: Sequence[Json]) -> list[str]:
+def _format_node_row(node: Json) -> list[str]:
     """Return the cells for the columns NODE, ZONE, ROLE, ADDRESS, SERVICE and REPORT."""
-    # A 0.3.0 stack sends neither `addresses` nor `service` for a node.
-    assigned = [ip["address"] for ip in addresses if ip["active_instance"] == node["instance"]]
     return [
         node["node"],
         node["zone"] or "-",
         node["role"],
-        "\n".join(node.get("addresses", assigned)) or "-",
-        node.get("service", "-"),
+        "\n".join(node["addresses"]) or "-",
+        node["service"],
         f"{_format_duration(node['report_age_ms'] / 1000)} ago" if node["report"] else "never",
     ]
 

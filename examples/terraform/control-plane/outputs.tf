@@ -24,8 +24,8 @@ output "operator_policy_arn" {
 }
 
 output "read_only_policy_arn" {
-  description = "The IAM policy for users who may only inspect clusters. Null before version 0.4.0."
-  value       = lookup(aws_cloudformation_stack.arbiter.outputs, "ReadOnlyPolicyArn", null)
+  description = "The IAM policy for users who may only inspect clusters."
+  value       = aws_cloudformation_stack.arbiter.outputs["ReadOnlyPolicyArn"]
 }
 
 output "api_function" {

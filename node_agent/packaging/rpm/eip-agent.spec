@@ -50,20 +50,6 @@ cp -a %{staged}/. %{buildroot}/
 
 # The scriptlets mirror the maintainer scripts in ../deb, which explain each step. $1 is the number
 # of versions that are installed after the step: 0 on removal, and more than 1 during an upgrade.
-%pre
-set -- /etc/systemd/system/eip-agent.service /etc/systemd/system/eip-agent.service.d/*.conf
-environment_files=$(sed -n 's/^[[:space:]]*EnvironmentFile *= *-*//p' "$@" 2>/dev/null || :)
-# shellcheck disable=SC2086 # The list has one path or pattern per line.
-if grep -qsiE '^[[:space:]]*health_[a-z_]+[[:space:]]*[=:]' /etc/eip-agent/eip-agent.conf ||
-    grep -qs '^[^#;]*EIP_AGENT_HEALTH_' "$@" $environment_files; then
-    echo "eip-agent: this version has no health checks, but this node has health_* settings." >&2
-    echo "Nothing was changed. Replace each check with a monitor that runs:" >&2
-    echo "    pcs node attribute NODE '#health-app=red'    (or green)" >&2
-    echo "See 'Node health' in docs/nodes.md of the new release. Then delete the settings from" >&2
-    echo "/etc/eip-agent/eip-agent.conf and from the unit's environment, and try again." >&2
-    exit 1
-fi
-
 %post
 if command -v systemd-sysusers >/dev/null; then
     systemd-sysusers eip-agent.conf

@@ -195,7 +195,7 @@ def parse_status_response(response: Mapping[str, Any]) -> ClusterStatus | None:
     """Return the cluster status in a DynamoDB or function URL response, or None if it has none.
 
     Raises:
-        AwsError: The status is malformed.
+        AwsError: The status is malformed, or has another schema version.
     """
     if "Item" not in response:
         return None
@@ -265,7 +265,6 @@ class StatusTracker:
                 status=status,
                 read_at=requested_at,
                 report_seen_at=_compute_report_seen_at(snapshot.arbiter, status, requested_at),
-                old_agents=_find_old_agents(snapshot, status),
                 unregistered_since=self._track_unregistered_since(snapshot, status, requested_at),
             )
         )
@@ -353,14 +352,6 @@ class StatusTracker:
                     unconfirmed=False,
                 )
                 self._store.set_last_action(resource, updated)
-
-
-def _find_old_agents(snapshot: NodeState, status: ClusterStatus | None) -> frozenset[str]:
-    """Return the peers whose last known version is 0.3. The stored report of a claim has none."""
-    nodes = status.nodes.values() if status else ()
-    known = {node.name for node in nodes if node.agent_version}
-    old = {node.name for node in nodes if node.agent_version.startswith("0.3.")}
-    return ((snapshot.arbiter.old_agents - known) | old) - {snapshot.node_name}
 
 
 def _compute_report_seen_at(
@@ -489,8 +480,7 @@ class StatusCache:
         """
         cached = read_cached_status(self._path, self._settings.cluster_id, self._files)
         if cached is not None and cached.instance_id == self._store.peek().instance_id:
-            old_agents = _find_old_agents(self._store.peek(), cached.status)
-            self._store.update_record("arbiter", status=cached.status, old_agents=old_agents)
+            self._store.update_record("arbiter", status=cached.status)
 
     def step(self) -> float:
         """Update the cache file if needed, and return the seconds until the next check."""

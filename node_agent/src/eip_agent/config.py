@@ -151,9 +151,7 @@ def load_settings(path: str, environ: Mapping[str, str]) -> Settings:
     fields = {field.name: field for field in dataclasses.fields(Settings)}
     values: dict[str, Any] = {}
     for name, text in _merge_environment(file_values, environ).items():
-        if name.startswith("health_"):
-            errors.append(f"{name}: no longer supported (see NODE HEALTH in eip-agent.conf(5))")
-        elif name not in fields:
+        if name not in fields:
             errors.append(f"{name}: no such setting")
         elif name == "function_url" and text.strip() == NO_URL:
             # The arbiter's CloudFormation stack outputs "none" if its function URL is disabled.

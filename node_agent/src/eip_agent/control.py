@@ -5,9 +5,6 @@ request names its operation in `op`, and every response has an `outcome`. `Contr
 connections and authorizes clients by the credentials that the kernel reports. `RequestHandler` runs
 the operations.
 
-The format of the resource agent's requests and responses must not change. During an upgrade,
-resources keep running, and the resource agent may talk to a daemon of another version.
-
 The arbiter is the service on AWS that receives each node's reports and grants each floating IP to
 one node, the holder. Each grant has a number, its term. IMDS is the EC2 instance metadata service.
 """
@@ -43,12 +40,6 @@ from eip_agent.system import get_peer_credentials, read_until
 from eip_agent.timing import METADATA_LAG_SECONDS
 
 logger = Logger(__name__)
-
-# Increase this when a key of the status response is renamed or removed, when a value changes its
-# type or meaning, or when the tools begin to require a new key. This includes nested keys. A new
-# optional key needs no increase. After an upgrade, the tools may query an agent that still runs the
-# old code. They compare this version so that they do not misread its response.
-STATUS_SCHEMA_VERSION = 1
 
 # These limits keep a faulty client from exhausting the agent's memory or threads.
 _MAX_REQUEST_BYTES = 4096
@@ -260,8 +251,7 @@ class RequestHandler:
         if operation == "status":
             return self._build_status()
         if operation == "moved":
-            # Version 0.3.0 of the tool names no resource, and confirms all of them.
-            names = [name for name in self._settings.resources if resource in (name, None)]
+            names = [name for name in self._settings.resources if name == resource]
             return {"outcome": "ok", "resources": self._resources.confirm_moved(names)}
         if operation not in ("start", "stop", "monitor", "recall"):
             return build_error_response(RequestError.UNKNOWN_OPERATION, "unknown operation")
@@ -306,9 +296,6 @@ class RequestHandler:
             "term": decision.term,
             "public_ip": decision.public_ip,
             "table_id": decision.table_id,
-            # True if the start was allowed because IMDS showed the IP, without the arbiter's reply.
-            # The key keeps its old name for compatibility.
-            "unread": decision.unconfirmed,
             "metadata_lag_seconds": METADATA_LAG_SECONDS,
         }
 
@@ -341,6 +328,7 @@ class RequestHandler:
         snapshot = self._store.snapshot()
         last_report, store = self._reporter.last_report, self._store
         status = snapshot.arbiter.status
+        report_seen_at = snapshot.arbiter.report_seen_at.get(snapshot.instance_id)
         # Reports are sent via EventBridge, with the arbiter's Lambda function URL as the alternate
         # transport. "none" means that there is no alternate.
         function_url_status = (
@@ -359,7 +347,6 @@ class RequestHandler:
         }
         return {
             "outcome": "ok",
-            "schema_version": STATUS_SCHEMA_VERSION,
             "version": __version__,
             "report": None if last_report is None else last_report.to_detail(),
             "reports_sent": self._publisher.sent_count,
@@ -391,6 +378,8 @@ class RequestHandler:
                 "credentials": store.credential_refreshes.failing_seconds,
                 # How long the arbiter has had no report from this instance.
                 "unregistered": _get_age_seconds(snapshot, snapshot.arbiter.unregistered_since),
+                # How long the arbiter's state has shown no new report from this instance.
+                "unaccepted": _get_age_seconds(snapshot, report_seen_at),
             },
             "status_age_seconds": _get_age_seconds(snapshot, snapshot.arbiter.read_at),
             "addresses": {

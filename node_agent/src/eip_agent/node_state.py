@@ -296,14 +296,12 @@ class ArbiterView:
         unregistered_since: When the agent first found that the status has no report from this
             instance. None if the status has such a report, or before the first read.
         report_seen_at: By instance ID, when a read last showed a new report from that instance.
-        old_agents: The names of the nodes whose agent has version 0.3, which removes no bans.
     """
 
     status: ClusterStatus | None = None
     read_at: float = NEVER
     unregistered_since: float | None = None
     report_seen_at: Mapping[str, float] = dataclasses.field(default_factory=dict)
-    old_agents: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True)

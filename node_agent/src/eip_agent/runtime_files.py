@@ -19,16 +19,8 @@ from eip_contract.validation import parse_json_object
 from eip_agent.node_state import LastAction
 
 _MAX_FILE_BYTES = 1024 * 1024
-_STORED_KEYS = {
-    "state": "state",
-    "term": "term",
-    "public_ip": "public_ip",
-    "table_id": "table_id",
-    "unconfirmed": "unread",
-    "loss_reason": "lost",
-}
-"""The JSON key of each field of `LastAction` that `RuntimeFiles` saves. The file name (words.json)
-and the keys must not change, because an upgraded agent reads the previous version's file."""
+_STORED_FIELDS = ("state", "term", "public_ip", "table_id", "unconfirmed", "loss_reason")
+"""The fields of `LastAction` that `RuntimeFiles` saves."""
 
 
 def replace_file(path: str, text: str) -> None:
@@ -124,8 +116,7 @@ class RuntimeFiles:
 
     def __init__(self, run_dir: str, files: Files = REAL_FILES) -> None:
         self._run_dir, self._files = run_dir, files
-        # The file that stores the last actions. Its name is kept for compatibility.
-        self._path = os.path.join(run_dir, "words.json")
+        self._path = os.path.join(run_dir, "actions.json")
 
     def load(self, now: float) -> dict[str, LastAction]:
         """Return the stored actions by resource, with `recorded_at` set to `now`.
@@ -136,7 +127,7 @@ class RuntimeFiles:
         return {
             name: LastAction(
                 recorded_at=now,
-                **{field: entry[key] for field, key in _STORED_KEYS.items() if key in entry},
+                **{field: entry[field] for field in _STORED_FIELDS if field in entry},
             )
             for name, entry in self._files.read_json(self._path).items()
             if isinstance(entry, dict) and entry.get("state") in ("started", "stopped")
@@ -150,7 +141,7 @@ class RuntimeFiles:
                 rely on outdated actions.
         """
         stored = {
-            name: {key: getattr(action, field) for field, key in _STORED_KEYS.items()}
+            name: {field: getattr(action, field) for field in _STORED_FIELDS}
             for name, action in actions.items()
         }
         try:

@@ -16,10 +16,9 @@ from tests.e2e.cluster.helpers import (
     is_serving,
     is_stopped_after_failed_start,
     run_cli_json,
-    stop_agent,
     wait_until_steady,
 )
-from tools.lab.environment import Environment, install, real_cluster, start_agent
+from tools.lab.environment import Environment, install, real_cluster
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(400)]
 
@@ -98,19 +97,6 @@ def test_failing_check_resource_moves_the_ip_once_until_it_passes(env: Environme
     env.cluster.shell(sick, "rm /etc/sick")
     wait_for_ip(env, sick)
     env.cluster.shell(sick, "pcs constraint delete prefer location-eip")
-
-
-def test_agent_deletes_the_red_attribute_of_the_previous_version(env: Environment) -> None:
-    _, standby = wait_until_steady(env)
-
-    def is_red() -> bool:
-        return 'health="red"' in env.cluster.run(standby, ["crm_mon", "--output-as=xml"]).stdout
-
-    stop_agent(env.cluster, standby)
-    env.cluster.shell(standby, "attrd_updater --name '#health-eip-agent' --update red")
-    env.cluster.wait_until(is_red, "the node is red")
-    start_agent(env.cluster, standby)
-    env.cluster.wait_until(lambda: not is_red(), "the node is no longer red", 60)
 
 
 def test_red_node_whose_stop_fails_loses_the_ip_in_a_partition(env: Environment) -> None:

@@ -94,7 +94,7 @@ def test_node_takes_over_and_keeps_serving_if_the_state_file_cannot_be_written(
     # Delete the state file and the agent's record, so that only Pacemaker knows that eip runs.
     stop_agent(cluster, standby)
     cluster.run(standby, ["umount", "--lazy", folder])
-    cluster.run(standby, ["rm", "/run/eip-agent/words.json"])
+    cluster.run(standby, ["rm", "/run/eip-agent/actions.json"])
     start_agent(cluster, standby)
     cluster.wait_until(
         lambda: cluster.run(standby, ["test", "-s", STATE_FILE], check=False).returncode == 0,

@@ -11,7 +11,6 @@ import pytest
 
 from tests.e2e.cluster.helpers import AGENT_CONFIG, read_cib
 from tests.e2e.cluster.migration import SETUP_BLOCK, STEP_PAUSE_SECONDS, Migration
-from tests.e2e.docs.pages import read_blocks
 from tools.lab.deployment import ARBITRATION_FUNCTIONS
 from tools.lab.environment import install_agents, real_cluster, start_agent
 from tools.lab.solutions import Awseip
@@ -60,15 +59,6 @@ def test_setup_adds_the_ip_to_a_group_without_a_restart(migration: Migration) ->
     migration.run_documented_setup(SETUP_BLOCK, "--with", "web")
     assert migration.env.world.holder() == migration.nodes[0]
     assert migration.fail_over("stop", "eip") <= set(ARBITRATION_FUNCTIONS)
-
-
-def test_setup_blocks_the_group_again_after_the_documented_rollback(migration: Migration) -> None:
-    assert query_multiple_active(migration, "web", "app") == ["block", "stop_unexpected"]
-    (block,) = [each for each in read_blocks("operations.md") if "eip-agent-merge-" in each.text]
-    migration.env.cluster.run("n1", ["sh", "-ec", block.text])
-    assert query_multiple_active(migration, "web", "app") == ["", "stop_unexpected"]
-    migration.run_documented_setup(SETUP_BLOCK)
-    assert query_multiple_active(migration, "web", "app") == ["block", "stop_unexpected"]
 
 
 def test_setup_gives_a_new_member_its_own_value_without_a_restart(migration: Migration) -> None:

@@ -232,17 +232,6 @@ def test_doctor_gives_reader_and_operator_the_same_verdict(
     assert verdicts[0] == verdicts[1]
 
 
-@pytest.mark.usefixtures("allowed")
-def test_cli_works_with_a_stack_that_has_no_read_only_function(
-    aws: AwsEmulator, cluster: Cluster, run: Run, shell: pytest.MonkeyPatch
-) -> None:
-    outputs = {name: value for name, value in aws.outputs.items() if "ReadOnly" not in name}
-    shell.setattr(client, "_get_outputs", lambda _: outputs)
-    assert "Access denied" in run("history", cluster.id).err
-    shell.setenv("AWS_ACCESS_KEY_ID", aws.credentials("operator")[0])
-    assert run("history", cluster.id).status == 0
-
-
 def test_slack_channel_may_draw_graphs_but_not_read_logs_or_subscriptions() -> None:
     resources = yaml_parse((ROOT / "examples/alerts/chat.yaml").read_text())["Resources"]
     role, channel = (resources[name]["Properties"] for name in ("Role", "Channel"))

@@ -209,19 +209,6 @@ def test_changing_cluster_or_table_is_refused_until_agent_is_disabled(
     )
 
 
-def test_upgrade_is_refused_while_a_health_setting_exists(
-    machine: OverlayContainer, old_installer: bytes
-) -> None:
-    machine.fake_systemd()
-    assert_installs(machine, old_installer, *SETTING_ARGUMENTS)
-    config = machine.path(CONFIG).read_text()
-    machine.path(CONFIG).write_text(f"{config}Health_TCP: db:80\n")
-    for settings in ({}, SETTINGS):  # `join` passes settings.
-        assert "Node health" in assert_refused(machine, installer.build_installer(settings))
-    machine.path(CONFIG).write_text(f"{config}#health_tcp =\n")
-    assert_installs(machine, installer.build_installer(SETTINGS))
-
-
 def test_downgrade_requires_explicit_option(
     machine: OverlayContainer, old_installer: bytes
 ) -> None:

@@ -110,39 +110,6 @@ def test_upgrade_keeps_settings_and_state_and_is_the_only_step_that_restarts(
     ]
 
 
-@pytest.mark.parametrize(
-    ("path", "text"),
-    [
-        (CONFIG, "[agent]\nhealth_units = chronyd.service\n"),
-        ("/etc/systemd/system/eip-agent.service.d/a.conf", "Environment=EIP_AGENT_HEALTH_TCP=a:1"),
-        ("/etc/systemd/system/eip-agent.service", "EnvironmentFile=-/etc/agent.env"),
-    ],
-    ids=["file", "environment", "environment file"],
-)
-def test_upgrade_is_refused_while_a_health_setting_exists(
-    machine: OverlayContainer,
-    manager: str,
-    packages: Packages,
-    newer_packages: Packages,
-    *,
-    path: str,
-    text: str,
-) -> None:
-    machine.fake_systemd()
-    install(machine, manager, packages)
-    machine.path(path).parent.mkdir(parents=True, exist_ok=True)
-    machine.path(path).write_text(text)
-    machine.path("/etc/agent.env").write_text("EIP_AGENT_HEALTH_TCP=a:1\n")
-    machine.pop_systemctl_calls()
-    manifest = machine.path("/usr/lib/eip-agent/files")
-    changed_at = manifest.stat().st_ctime_ns
-    commands = {"deb": (*DPKG, "-i", newer_packages.deb), "rpm": (*RPM, "-U", newer_packages.rpm)}
-    refused = machine.run(*commands[manager], check=False)
-    assert refused.returncode != 0
-    assert "Node health" in refused.stderr
-    assert (manifest.stat().st_ctime_ns, machine.pop_systemctl_calls()) == (changed_at, [])
-
-
 def test_removal_is_refused_while_resource_runs(
     machine: OverlayContainer, manager: str, packages: Packages
 ) -> None:

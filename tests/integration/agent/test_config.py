@@ -89,7 +89,6 @@ def test_service_endpoints_come_from_the_file_or_from_aws_variables(tmp_path: Pa
         (f"socket = /{'x' * 120}", "xx' is longer than 107 bytes"),
         ("state_dir = var", "state_dir: 'var' is not an absolute path"),
         ("unreachable_command = mail 'x", 'unreachable_command: "mail \'x" is not a command'),
-        ("health_tcp = a:1", "health_tcp: no longer supported (see NODE HEALTH in"),
     ],
 )
 def test_error_names_the_setting_and_its_value(tmp_path: Path, line: str, message: str) -> None:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from eip_agent.tools.status import format_status
+from eip_agent.tools.doctor.node import check_agent
+from eip_agent.tools.status import format_status, list_problems
+from eip_contract.report import SCHEMA_VERSION
 
-from tests.support.agent.fake_node import FakeNode, wait_until
+from tests.support.agent.fake_node import ME, FakeNode, wait_until
 
 
 def test_status_has_the_last_accepted_report_and_the_failure_duration(node: FakeNode) -> None:
@@ -55,3 +57,28 @@ def test_status_shows_an_unwritable_state_directory_until_it_is_fixed(node: Fake
     state_path.unlink()
     state_path.mkdir()
     wait_until(lambda: node.status()["cache_writes"] == "ok", "a cache write succeeds")
+
+
+def test_state_with_another_schema_version_is_an_error_in_log_and_status(node: FakeNode) -> None:
+    node.region.schema_version = SCHEMA_VERSION + 1
+    node.region.grant(ME)
+    node.start()
+    error = f"has schema version {SCHEMA_VERSION + 1}, but version {SCHEMA_VERSION} is required"
+    wait_until(lambda: error in node.log(), "the error is logged")
+    response = node.status()
+    assert response["addresses"] == {}
+    assert error in list_problems(response)[0]
+    assert any(each.level == "failure" and error in each.message for each in check_agent(response))
+
+
+def test_status_shows_that_the_arbiter_does_not_accept_reports(node: FakeNode) -> None:
+    node.start()
+    wait_until(lambda: node.status()["duration_seconds"]["unaccepted"], "a report is seen")
+    response = node.status()
+    assert not any("not accepting" in problem for problem in list_problems(response))
+    response["duration_seconds"]["unaccepted"] = 60.0
+    problem = "the arbiter is not accepting this node's reports (for 60 s): "
+    assert list_problems(response)[0] == f"{problem}see the arbitration function's log"
+    response["error_codes"]["function_url"] = "report_rejected"
+    response["transports"]["function_url"] = "the arbiter's reason"
+    assert list_problems(response)[0] == f"{problem}the arbiter's reason"

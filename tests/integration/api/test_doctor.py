@@ -12,11 +12,14 @@ from eip_arbiter.api.queries import DRY_RUN_CUTOFF_MS
 from eip_arbiter.aws.clients import EC2_CONFIG
 from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.config import EC2_CONNECT_SECONDS, EC2_READ_SECONDS
-from eip_contract.report import Duplicate, ReasonCode, ResourceState
+from eip_contract.report import Duplicate, ReasonCode
 
+from tests.support.builders import resource
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
+
+RUNNING = resource(1, {"state": "started"}, for_ms=0)
 
 
 class TestDoctor:
@@ -182,7 +185,7 @@ def test_missing_promotion_order_is_a_warning_and_not_a_problem(
     cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
-    unordered = ResourceState("started", 0, could_run=True, starts_before_promotion=True)
+    unordered = replace(RUNNING, starts_before_promotion=True)
     local.deliver(cluster.runs("n1", resources={"eip": unordered}))
     local.deliver(cluster.stands_by("n2"))
     response = local.query("doctor", cluster)
@@ -194,7 +197,7 @@ def test_doctor_asks_for_setup_until_the_merge_settings_exist(
     cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
-    state = ResourceState("started", 0, could_run=True, lacks_merge_settings=True)
+    state = replace(RUNNING, lacks_merge_settings=True)
     local.deliver(cluster.runs("n1", resources={"eip": state}))
     local.deliver(cluster.stands_by("n2"))
     response = local.query("doctor", cluster)
@@ -209,7 +212,7 @@ def test_duplicate_and_inherited_block_from_one_agent_fail_the_doctor(
 ) -> None:
     local.settle_on_n1(cluster)
     duplicate = Duplicate("app", ("n1", "n2"), is_blocked=True)
-    state = ResourceState("started", 0, could_run=True, duplicate=duplicate, inherits_block="app")
+    state = replace(RUNNING, duplicate=duplicate, inherits_block="app")
     local.deliver(cluster.runs("n1", resources={"eip": state}))
     local.deliver(cluster.stands_by("n2"))
     response = local.query("doctor", cluster)

@@ -14,7 +14,7 @@ from eip_agent.aws.errors import ErrorCode
 from eip_agent.aws.http import AwsError
 from eip_agent.config import Settings
 from eip_arbiter.arbitration.handler import ArbitrationHandler
-from eip_contract.report import NodeReport
+from eip_contract.report import SCHEMA_VERSION, NodeReport
 from eip_contract.state import ClusterStatus, read_status
 
 from tests.support.cluster_driver import Cluster
@@ -116,7 +116,7 @@ def test_report_is_rejected_if_the_caller_is_not_the_node(cluster: Cluster, prin
         {},
         {"schema_version": 1},
         {"schema_version": 2},
-        {"schema_version": 3},
+        {"schema_version": SCHEMA_VERSION},
         {"schema_version": 99},
     ],
 )

@@ -21,6 +21,8 @@ from eip_arbiter.reconciler.loop import (
     _has_active_move,
     _rotate_clusters,
 )
+from eip_contract.report import SCHEMA_VERSION
+from eip_contract.state import SCHEMA, to_attribute
 
 from tests.support.builders import NOW, POLICY, address, snapshot
 from tests.support.local_reconciler import LocalReconciler, SingleClusterEc2
@@ -155,6 +157,7 @@ def test_failed_check_of_one_cluster_does_not_block_other_clusters(
     local_reconciler: LocalReconciler,
 ) -> None:
     broken: Any = {"pk": {"S": "cluster#0-broken"}, "sk": {"S": "state"}}
+    broken[SCHEMA] = to_attribute(SCHEMA_VERSION)
     local_reconciler.local.dynamodb.put_item(
         TableName=local_reconciler.cluster.table_name, Item=broken
     )

@@ -15,7 +15,7 @@ TAG = "eip-arbiter:private-ip:eip"
 
 
 class Network:
-    """A cluster with only the tags of version 0.3.0. Index 2 selects the IPs that end in .50."""
+    """A cluster without `private-ip` tags. Index 2 selects the IPs that end in .50."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster, self.ec2 = cluster, cluster.aws.client("ec2", "lab")

@@ -51,7 +51,7 @@ def test_status_shows_roles_outage_age_and_timeline(
     printed = capsys.readouterr().out
     assert "/eip/down, for 3 min" in printed
     assert re.search(r"n1 +\S+1a +failed: eip +[0-9.]+ .*\nn2 +\S+1b +standby ", printed)
-    assert printed.count("agent 0.3.0") == 2
+    assert printed.count("agent 0.5.0") == 2
     assert re.fullmatch(r"(?=.{72} )\.+_{3,4}X{1,2} now", printed.splitlines()[-1])
 
 

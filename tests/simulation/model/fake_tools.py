@@ -185,8 +185,6 @@ class FakeTools:
         return 0, f"Flags:            {QUORUM_FLAGS[self._node.cluster.quorum_mode()]}\n"
 
     def _attrd_updater(self, arguments: list[str]) -> tuple[int, str]:
-        if "--query" in arguments:  # The agent queries only the obsolete health attribute.
-            return NO_SUCH_OBJECT, "attribute does not exist"
         peer = self._node.peer
         peer.attribute = (peer.generation, arguments[arguments.index("--update") + 1])
         return 0, ""

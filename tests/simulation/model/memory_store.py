@@ -302,11 +302,7 @@ def _is_own_write(
 
 def to_status(snapshot: ClusterState) -> ClusterStatus:
     """Convert a snapshot to the status that a node reads, using the shipped encoder and reader."""
-    return read_item(encode_state_for_nodes(snapshot))
-
-
-def read_item(plain: Mapping[str, Any]) -> ClusterStatus:
-    """Return what `read_status` returns for this item, without encoding and decoding it."""
+    plain = encode_state_for_nodes(snapshot)
     return replace(read_plain_status(plain), item=_EncodedItem(plain))
 
 

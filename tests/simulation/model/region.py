@@ -13,10 +13,10 @@ from http import HTTPStatus
 from typing import Any
 
 from eip_contract.report import NodeReport
-from eip_contract.state import ClusterStatus, from_attribute, read_plain_status
+from eip_contract.state import ClusterStatus, read_status
 
 from tests.simulation.faults.error_rates import ErrorRates
-from tests.simulation.model import lambda_runtime, versions
+from tests.simulation.model import lambda_runtime
 from tests.simulation.model.clock import EPOCH_SECONDS, Loop
 from tests.simulation.model.ec2 import ModelEc2
 from tests.simulation.model.lambda_runtime import Invocation, Killed, ServiceError
@@ -108,7 +108,6 @@ class Region:
         self.metadata_lag_seconds = 0.0
         self.faults_end_at = float("inf")
         self.has_url = False
-        self.newer_component = ""
         self.move_seconds = (0.2, 0.9)
         self._invocation_count = 0
         self._delayed_claims: dict[str, Callable[[], None] | None] = {}
@@ -256,29 +255,21 @@ class Region:
         ):
             return cached[1]
         del self._stale_since[cluster_id]
-        status = None if snapshot is None else self._as_status(snapshot)
+        status = None if snapshot is None else to_status(snapshot)
         self._statuses[cluster_id] = (snapshot, status)
         return status
-
-    def _as_status(self, snapshot: ClusterState) -> ClusterStatus:
-        is_newer = self.newer_component == versions.STACK
-        return versions.from_newer_stack(snapshot) if is_newer else to_status(snapshot)
-
-    def _to_json(self, report: NodeReport) -> dict[str, Any]:
-        is_newer = self.newer_component == versions.AGENTS
-        return versions.from_newer_agents(report) if is_newer else report.to_detail()
 
     def deliver(self, report: NodeReport) -> None:
         """Deliver a report immediately, bypassing the bus and its errors."""
         self.invoke(
-            self._handler_for(lambda_runtime.report_event(self._to_json(report), self.loop.now)),
+            self._handler_for(lambda_runtime.report_event(report.to_detail(), self.loop.now)),
             retries=0,
         )
 
     def report(self, report: NodeReport) -> None:
         """Accept a node's report on the bus."""
         self.observer.on_report_sent(self.observer.node(report.instance_id), report)
-        event = lambda_runtime.report_event(self._to_json(report), self.loop.now)
+        event = lambda_runtime.report_event(report.to_detail(), self.loop.now)
         handle = self._handler_for(event)
         if report.instance_id in self._held_reports:
             self._held_reports[report.instance_id].append(handle)
@@ -294,7 +285,7 @@ class Region:
         self.observer.on_report_sent(self.observer.node(report.instance_id), report)
         if self.is_delaying_claim(report.instance_id):
             return  # A fault that withholds a node's reports applies to both transports.
-        handle = self._handler_for(lambda_runtime.url_request(self._to_json(report), self.loop.now))
+        handle = self._handler_for(lambda_runtime.url_request(report.to_detail(), self.loop.now))
 
         def on_done(response: Any, _create_invocation: Invocation) -> None:
             self.loop.at(0.01, lambda: on_response(self._parse_response(response)))
@@ -309,7 +300,7 @@ class Region:
         if sent_at is None:
             return  # The node never sent this report.
         self.invoke(
-            self._handler_for(lambda_runtime.report_event(self._to_json(report), sent_at)),
+            self._handler_for(lambda_runtime.report_event(report.to_detail(), sent_at)),
             retries=0,
         )
 
@@ -317,10 +308,7 @@ class Region:
         """Return the state in a response of the function URL, or None for an error."""
         if not isinstance(response, dict) or response["statusCode"] != HTTPStatus.OK:
             return None
-        item = {k: from_attribute(v) for k, v in json.loads(response["body"])["Item"].items()}
-        return read_plain_status(
-            versions.newer_item(item) if self.newer_component == versions.STACK else item
-        )
+        return read_status(json.loads(response["body"])["Item"])
 
     def hold_reports(self, instance_id: str) -> list[Callable[[], None]]:
         """Start to withhold all reports of a node, and return the list that collects them."""

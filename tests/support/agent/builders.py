@@ -94,6 +94,7 @@ def report(**changes: Any) -> NodeReport:
         node_name="n1",
         instance_id=ME,
         availability_zone="eu-central-1a",
+        agent_version="0.5.0",
         incarnation=1,
         seq=5,
         observed_at_ms=1,

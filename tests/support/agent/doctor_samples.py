@@ -44,7 +44,6 @@ def get_only_problem(findings: Iterable[Finding]) -> tuple[str, str]:
 def build_agent_status(**changes: Any) -> dict[str, Any]:
     defaults = {
         "version": __version__,
-        "schema_version": 1,
         "publishing": "ok",
         "state_reads": "ok",
         "error_codes": {},

@@ -24,7 +24,7 @@ from eip_agent.aws.client import Credentials
 from eip_agent.config import Settings
 from eip_agent.tools.status import query_agent
 from eip_contract.envelope import parse_envelope
-from eip_contract.report import parse_report
+from eip_contract.report import SCHEMA_VERSION, parse_report
 from eip_contract.state import CHECK_SORT_KEY, FINDINGS, to_attribute
 
 if TYPE_CHECKING:
@@ -56,6 +56,7 @@ class FakeRegion:
     cluster_exists: bool = True
     untagged: bool = False
     peer_seq: int = 5
+    schema_version: object = SCHEMA_VERSION
     resource: str = "eip"
     public_ips: list[str] = field(default_factory=list)
     behavior: str = "ok"
@@ -108,7 +109,8 @@ class FakeRegion:
         }
         places = {ME: ("eni-0aaaaaaaaaaaaaaa1", "10.0.0.10"), PEER: ("eni-0b", "10.0.1.10")}
         members = {i: {"e": eni, "ip": [ip], "ta": True} for i, (eni, ip) in places.items()}
-        item = {"v": 1, "m": members, "r": records, "a": {self.resource: address}}
+        item = {"sc": self.schema_version, "v": 1, "m": members, "r": records}
+        item["a"] = {self.resource: address}
         return {name: to_attribute(value) for name, value in item.items()}
 
     def _build_replies(self, last: NodeReport) -> dict[str, Any]:

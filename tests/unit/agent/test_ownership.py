@@ -142,7 +142,6 @@ def test_start_is_refused_if_a_reachable_holder_runs_the_resource() -> None:
         (Reply("asked", 1, 9), "waiting", "a few more seconds to report"),
         pytest.param(Reply("split", 1, 8), "waiting", "is on n2", id="to an earlier start"),
         pytest.param(Reply("early", 1, 9), "waiting", "is on n2", id="without the grant"),
-        (Reply("of a later version", 1, 9), "waiting", "requires a newer version"),
     ],
 )
 def test_start_follows_only_the_reply_to_its_own_claim(

@@ -49,7 +49,6 @@ def test_grant_is_published_once_after_the_move_has_completed() -> None:
     assert not pacemaker.calls
     attribute.step(build_node_state(pacemaker=view, arbiter__status=status(ME)))
     value = pacemaker.calls.pop().split()[-1]
-    # Version 0.3.0 reads only the text before the "@" and the suffix.
     assert value == f"{ME}@100,eip::3-unheard"
     view = parse_attribute(value)
     assert view.membership.grants == {("eip", "n1"): Grant("", 3)}

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import threading
 from typing import TYPE_CHECKING
 
@@ -44,10 +43,7 @@ def test_last_actions_are_restored_except_for_waiting_starts(tmp_path: Path) -> 
         "eip": LastAction("started", 99.0, term=7, public_ip="203.0.113.7", table_id="t1"),
         "old": LastAction("stopped", 99.0),
     }
-    older = {"eip": {"state": "started", "term": 7, "public_ip": "203.0.113.7"}}
-    (tmp_path / "words.json").write_text(json.dumps(older))
-    assert files.load(99.0) == {"eip": LastAction("started", 99.0, term=7, public_ip="203.0.113.7")}
-    (tmp_path / "words.json").write_text("{")
+    (tmp_path / "actions.json").write_text("{")
     assert files.load(99.0) == {}
 
 
@@ -61,16 +57,8 @@ def test_flag_is_cleared_only_once(tmp_path: Path, kind: str) -> None:
     assert not files.clear_flag(kind, "eip")
 
 
-def test_stored_keys_stay_the_same_and_unknown_keys_are_ignored(tmp_path: Path) -> None:
-    stored = {
-        "state": "started",
-        "term": 7,
-        "public_ip": "203.0.113.7",
-        "table_id": "t1",
-        "unread": True,
-        "lost": "moved",
-    }
-    (tmp_path / "words.json").write_text(json.dumps({"eip": {**stored, "added_later": 1}}))
+def test_unconfirmed_start_and_loss_reason_are_stored(tmp_path: Path) -> None:
     files = RuntimeFiles(str(tmp_path))
-    files.save(files.load(99.0))
-    assert json.loads((tmp_path / "words.json").read_text()) == {"eip": stored}
+    actions = {"eip": LastAction("started", 99.0, unconfirmed=True, loss_reason="moved")}
+    files.save(actions)
+    assert files.load(99.0) == actions

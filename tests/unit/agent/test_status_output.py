@@ -29,7 +29,6 @@ def build_response(**changes: Any) -> dict[str, Any]:
     }
     address = {"address": "203.0.113.7", "active_node": "i-2", "term": 3, "phase": "settled"}
     response = {
-        "schema_version": 1,
         "version": "1.0",
         "report": report,
         "publishing": "ok",
@@ -146,14 +145,6 @@ def test_problems_are_ordered_by_severity() -> None:
     ]
     response["report"]["pacemaker"]["state"] = "online"
     assert "this node's partition has no quorum (for 3 min)" in list_problems(response)
-
-
-def test_status_of_an_outdated_agent_only_asks_for_a_restart() -> None:
-    response = build_response(error_codes={"renamed_operation": "timeout"})
-    del response["schema_version"]
-    version, problem = format_status(response, NOW).splitlines()
-    assert version == "agent        version 1.0"
-    assert problem.endswith("Run: systemctl restart eip-agent")
 
 
 @pytest.mark.parametrize("state", SERVICE_STATES)

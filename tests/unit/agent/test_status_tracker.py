@@ -72,16 +72,3 @@ def test_late_report_does_not_prove_that_a_node_is_alive(
     peer = NodeStatus("n2", (1, 6), is_late=PEER in late)
     tracker.apply_status(dataclasses.replace(status(), nodes={PEER: peer}), 20.0)
     assert store.snapshot().arbiter.report_seen_at[PEER] == seen_at
-
-
-def test_peer_keeps_its_last_known_version_while_it_claims_an_ip() -> None:
-    runtime_files: Any = SimpleNamespace(load=lambda _now: {})
-    store = StateStore("n1", ME, runtime_files)
-    tracker = StatusTracker(store, Settings(cluster_id="web"))
-    for version, old_agents in (("0.3.0", {"n2"}), ("", {"n2"}), ("0.4.0", set()), ("", set())):
-        nodes = {
-            ME: NodeStatus("n1", (1, 6), agent_version="0.3.0"),  # From before this node's upgrade.
-            PEER: NodeStatus("n2", (1, 6), agent_version=version),
-        }
-        tracker.apply_status(dataclasses.replace(status(), nodes=nodes), 10.0)
-        assert store.snapshot().arbiter.old_agents == old_agents

@@ -28,22 +28,17 @@ def test_code_is_unchanged_after_the_report_is_sent_and_stored(code: ReasonCode 
     assert stored.resources["eip"].reason_code is code
 
 
-def test_code_from_a_newer_agent_is_read_as_unknown() -> None:
+@pytest.mark.parametrize("code", ["ticket_revoked", ["resource_failed"]])
+def test_report_is_rejected_if_the_code_is_invalid(code: object) -> None:
     detail = node_report(could_run=False).to_detail()
-    detail["resources"]["eip"]["reason_code"] = "ticket_revoked"
-    assert parse_report(detail).resources["eip"].reason_code is ReasonCode.UNKNOWN
-
-
-def test_report_is_rejected_if_the_code_is_not_a_string() -> None:
-    detail = node_report(could_run=False).to_detail()
-    detail["resources"]["eip"]["reason_code"] = ["resource_failed"]
+    detail["resources"]["eip"]["reason_code"] = code
     with pytest.raises(ReportRejected, match="reason_code"):
         parse_report(detail)
 
 
 def test_schema_lists_every_code() -> None:
     resource = json.loads(SCHEMA.read_text())["properties"]["resources"]["additionalProperties"]
-    assert resource["properties"]["reason_code"]["examples"] == [code.value for code in ReasonCode]
+    assert resource["properties"]["reason_code"]["enum"] == [None, *(c.value for c in ReasonCode)]
 
 
 def test_code_is_not_derived_from_the_message() -> None:

@@ -427,8 +427,8 @@ def test_node_table_shows_role_zone_and_agent_version(
 ) -> None:
     record = build_cluster("web", active_node(**first), standby_node(**second))
     content = text(page(build_fleet(record)))
-    assert f"{N1} {roles[0]} eu-central-1a 0.3.0" in content
-    assert f"{N2} {roles[1]} eu-central-1b 0.3.0" in content
+    assert f"{N1} {roles[0]} eu-central-1a 0.5.0" in content
+    assert f"{N2} {roles[1]} eu-central-1b 0.5.0" in content
 
 
 def test_overview_shows_the_age_of_an_outage_instead_of_the_association() -> None:

@@ -27,6 +27,7 @@ from tests.support.builders import (
     claiming,
     holding,
     node,
+    resource,
     snapshot,
     standing_by,
     with_ec2_state,
@@ -377,7 +378,8 @@ def test_long_dead_third_node_does_not_hide_a_banned_standby_node() -> None:
 
 
 def test_outage_of_one_ip_does_not_hide_the_dead_standby_node_of_another() -> None:
-    states = {"eip": ResourceState("started", 60_000), "db": ResourceState("failed", 60_000)}
+    running = resource(1, {"state": "started"}, for_ms=60_000)
+    states = {"eip": running, "db": ResourceState("failed", 60_000)}
     addresses = {"eip": address(), "db": address(resource="db", ip="203.0.113.11")}
     cluster = assess(n1(resources=states), n2(ago_ms=60_000), addresses=addresses)
     assert list_root_causes(cluster) == ["db/down", NODE_2]

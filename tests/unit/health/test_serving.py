@@ -97,7 +97,7 @@ ON_BOTH = ServiceStatus((ServiceInstance("n1"), ServiceInstance("n2")))
     [
         pytest.param({"service": ON_BOTH}, {"service": ON_BOTH}, "unknown", id="running"),
         pytest.param({"ago_ms": 60_000}, {"service": ON_BOTH}, "unknown", id="seen by its peer"),
-        pytest.param(BLIND, {}, "unknown", id="restarted agent"),
+        pytest.param(BLIND, {"service": None}, "unknown", id="restarted agent"),
         pytest.param(NO_PACEMAKER, LOST_N1, "unknown", id="crashed Corosync"),
         pytest.param(BOOTED, LOST_N1, "no", id="rebooted"),
         pytest.param({"ago_ms": 60_000}, {"service": ON_N2}, "no", id="stopped"),
@@ -157,9 +157,9 @@ UNKNOWN_CASES = {
         n2(pacemaker_state="maintenance", members=("n2",), service=ServiceStatus()),
     ),
     "service check broken": (n1(**BLIND), n2()),
-    "agent stopped, peer of version 0.3.0": (n1(ago_ms=60_000), n2()),
+    "agent stopped, peer cannot observe the service": (n1(ago_ms=60_000), n2()),
     "resource unmanaged": (n1(service=nginx("unmanaged")), n2()),
-    "state of a later release": (n1(service=nginx("unknown")), n2()),
+    "unknown state": (n1(service=nginx("unknown")), n2()),
 }
 
 

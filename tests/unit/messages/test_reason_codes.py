@@ -47,12 +47,11 @@ def test_second_standby_is_a_problem_if_it_has_failed_or_its_reason_is_unknown()
         ReasonCode.AGENT_MISSING,
         ReasonCode.INTERFACE_MISSING,
         None,
-        ReasonCode.UNKNOWN,
         ReasonCode.RESOURCE_FAILED,
         ReasonCode.START_RETRYING,
     }
 
 
 def test_running_service_is_not_reported_as_down_for_an_unknown_reason() -> None:
-    cluster = assess(n1(could_run=False, reason_code=ReasonCode.UNKNOWN), n2())
+    cluster = assess(n1(could_run=False, reason_code=None), n2())
     assert cluster.severity == "warning"

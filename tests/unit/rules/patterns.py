@@ -191,6 +191,7 @@ class PatternRunner:
             name,
             IDS[name],
             "zone",
+            "0.5.0",
             5,
             self._seq,
             0,

@@ -59,15 +59,12 @@ characters. The arbiter never stores `ASSOCIATED`, `MOVING` or `UNDECIDED`, beca
 derive them from the IP's holder and the progress of the move.
 """
 
-_UNKNOWN_REASON = (WAIT, "the arbiter's reply requires a newer version of eip-agent")
-"""The verdict and the message for a reason code that a later release added."""
-
 
 class Reply(NamedTuple):
     """The arbiter's reply to one node's claim.
 
     Attributes:
-        reason: A key of `REASONS`, or a code that a later release added.
+        reason: A key of `REASONS`.
         incarnation: The incarnation of the report that first received this reply.
         seq: The sequence number of that report.
         at_ms: When the arbiter first gave this reply, in milliseconds since the epoch.
@@ -81,7 +78,7 @@ class Reply(NamedTuple):
     @property
     def verdict(self) -> str:
         """Return `ACCEPT`, `WAIT` or `REFUSE`."""
-        return REASONS.get(self.reason, _UNKNOWN_REASON)[0]
+        return REASONS[self.reason][0]
 
     @property
     def is_split_brain(self) -> bool:
@@ -98,4 +95,4 @@ class Reply(NamedTuple):
 
     def format_message(self, ip: str, holder: str) -> str:
         """Return the message for operators, given the floating IP and its holder's node name."""
-        return REASONS.get(self.reason, _UNKNOWN_REASON)[1].format(ip=ip, holder=holder)
+        return REASONS[self.reason][1].format(ip=ip, holder=holder)

@@ -10,8 +10,7 @@ Terms:
 - The arbiter *grants* the IP to one node, which becomes the *active node*.
 - A *failover request* is an operator's request to move an IP to a particular node.
 
-`events/node-report.schema.json` defines the format. The parser ignores unknown properties, so that
-an agent can be newer than the control plane.
+`events/node-report.schema.json` defines the format.
 """
 
 from __future__ import annotations
@@ -33,8 +32,8 @@ from eip_contract.validation import (
     format_untrusted,
 )
 
-SCHEMA_VERSION = 3
-"""The format version. Adding a property does not raise it; see docs/internals/architecture.md."""
+SCHEMA_VERSION = 4
+"""The version of both the report and the state item. Raise it whenever either format changes."""
 
 DETAIL_TYPE = "Node Report"
 """The `detail-type` of an EventBridge event that carries a report."""
@@ -66,7 +65,7 @@ MAX_PUBLIC_IPS = 16
 MAX_RESOURCES = 8
 """The most resources, and the most health failures, that a node can report."""
 MAX_PROPERTIES = 32
-"""The most properties in a nested object. This allows for properties that later releases add."""
+"""The most properties in a nested object."""
 MAX_DURATION_MS = 10 * 365 * 86_400_000
 """The longest duration that a report can contain: ten years."""
 MIN_REPORT_INTERVAL_MS, MAX_REPORT_INTERVAL_MS = 100, 300_000
@@ -87,16 +86,32 @@ class ReportRejected(ValueError):
         self.reason = reason
 
 
+class SchemaVersionError(ReportRejected):
+    """A report or a state item does not have `SCHEMA_VERSION`, so it must not be used or changed.
+
+    Args:
+        subject: The report or the item, as the subject of the error message.
+        version: The untrusted version that was found, or None if there is none.
+    """
+
+    def __init__(self, subject: str, version: Any) -> None:
+        found = "no schema version"
+        if version is not None:
+            found = f"schema version {format_untrusted(version)}"
+        super().__init__(
+            "schema_version",
+            f"{subject} has {found}, but version {SCHEMA_VERSION} is required; "
+            "upgrade the stack and the agents to the same release, as its changelog describes",
+        )
+
+
 class ReasonCode(Enum):
     """Why Pacemaker would not run a resource, or why the agent cannot predict whether it would.
 
     A code gives the most likely cause of a negative or unknown `ResourceState.could_run` or
     `ResourceState.next_node`. Programs act on the code and only display the accompanying message.
     `RESOURCE_MISSING` and `RESOURCE_DISABLED` suppress alerts, so they are observed, not predicted.
-    A later release might add codes, which an older reader treats as `UNKNOWN`.
     """
-
-    UNKNOWN = "unknown"
 
     # Cluster properties.
     MAINTENANCE_MODE = "maintenance_mode"
@@ -146,14 +161,6 @@ class ReasonCode(Enum):
     CLUSTER_TOO_LARGE = "cluster_too_large"
     SCHEDULER_UNAVAILABLE = "scheduler_unavailable"
 
-    @classmethod
-    def parse(cls, value: str) -> ReasonCode:
-        """Return the code with this value, or `UNKNOWN` if a newer release added it."""
-        try:
-            return cls(value)
-        except ValueError:
-            return cls.UNKNOWN
-
 
 @dataclass(frozen=True)
 class Suspect:
@@ -183,7 +190,7 @@ class MissingService(NamedTuple):
         resource: The resource's name, for display.
         state: `stopped`, `unpromoted` or `failed` for a fault, and `disabled` or `unmanaged` if an
             operator is responsible. With `unknown`, the agent cannot observe the service, and
-            `resource` is the IP's resource. A state that a later release adds is not a fault.
+            `resource` is the IP's resource.
     """
 
     resource: str
@@ -251,8 +258,7 @@ class ResourceState:
             that keep the service running when partitions merge.
         inherits_block: The name of a member of the resource's group that inherits
             `multiple-active=block`, or "". It is only for display.
-        service: Where the IP's service is running now. None if the agent cannot observe that, and
-            in the reports of version 0.3.0.
+        service: Where the IP's service is running now. None if the agent cannot observe that.
         never_started: `state` is unknown, and the agent has no record that the resource has run
             since the node booted.
     """
@@ -351,6 +357,7 @@ class NodeReport:
         node_name: The node's name in Pacemaker.
         instance_id: The node's EC2 instance ID.
         availability_zone: The instance's Availability Zone.
+        agent_version: The release of the agent.
         incarnation: A number that increases whenever the agent restarts.
         seq: The sequence number of the report within the incarnation, starting at 0.
         observed_at_ms: The node's time, in milliseconds since the epoch. No decision uses it.
@@ -376,7 +383,6 @@ class NodeReport:
             just confirmed that Pacemaker has no `ocf:eip-arbiter:eip` resource.
         externally_managed: The resources whose IP is moved by another resource agent, such as
             `awseip`.
-        agent_version: The release of the agent. It is "" if the agent omits it.
         peers_without_aws: The names of the other members whose agents have announced in Pacemaker
             that their reports do not reach the arbiter.
         fencing: One of `FENCING_STATES` for each node that is unclean or was just fenced, by name.
@@ -386,6 +392,7 @@ class NodeReport:
     node_name: str
     instance_id: str
     availability_zone: str
+    agent_version: str
     incarnation: int
     seq: int
     observed_at_ms: int
@@ -404,7 +411,6 @@ class NodeReport:
     externally_managed: tuple[str, ...] = ()
     absent_peers: tuple[str, ...] = ()
     unconfigured: tuple[str, ...] = ()
-    agent_version: str = ""
     peers_without_aws: tuple[str, ...] = ()
     fencing: Mapping[str, str] = dataclasses.field(default_factory=dict)
 
@@ -429,7 +435,6 @@ class NodeReport:
             "followed": list(self.externally_managed),
             "left": self.is_uninstalled,
             "corosync_cluster": self.corosync_cluster,
-            "agent_version": self.agent_version,
         }
         return {
             "schema_version": SCHEMA_VERSION,
@@ -437,6 +442,7 @@ class NodeReport:
             "node_name": self.node_name,
             "instance_id": self.instance_id,
             "availability_zone": self.availability_zone,
+            "agent_version": self.agent_version,
             "incarnation": self.incarnation,
             "seq": self.seq,
             "observed_at_ms": self.observed_at_ms,
@@ -465,8 +471,9 @@ def parse_report(detail: Any) -> NodeReport:
     """
     if not isinstance(detail, dict):
         raise ReportRejected("malformed", "the report is not a JSON object")
-    if (version := detail.get("schema_version")) != SCHEMA_VERSION or isinstance(version, bool):
-        raise ReportRejected("schema_version", _describe_version_mismatch(version))
+    version = detail.get("schema_version")
+    if not isinstance(version, int) or version != SCHEMA_VERSION:
+        raise SchemaVersionError("the report", version)
     # Supply the defaults of the optional properties. An explicit null overrides the default, and is
     # then rejected as invalid.
     reader = FieldReader(
@@ -478,6 +485,7 @@ def parse_report(detail: Any) -> NodeReport:
         node_name=reader.read_string("node_name"),
         instance_id=reader.read_string("instance_id", INSTANCE_ID_PATTERN),
         availability_zone=reader.read_string("availability_zone"),
+        agent_version=reader.read_string("agent_version"),
         incarnation=reader.read_integer("incarnation", low=1),
         seq=reader.read_integer("seq"),
         observed_at_ms=reader.read_integer("observed_at_ms"),
@@ -496,7 +504,6 @@ def parse_report(detail: Any) -> NodeReport:
         absent_peers=reader.read_strings("absent_peers", INSTANCE_ID_PATTERN, MAX_NODES),
         unconfigured=reader.read_strings("unconfigured", INSTANCE_ID_PATTERN, MAX_NODES),
         corosync_cluster=reader.read_string("corosync_cluster") if has_corosync_cluster else "",
-        agent_version=reader.read_string("agent_version") if reader.has("agent_version") else "",
         peers_without_aws=reader.read_strings("peers_without_aws", NAME_PATTERN, MAX_NODES),
         fencing=read_fencing(reader.read_object("fencing", MAX_NODES)),
         is_uninstalled=reader.read_boolean("left"),
@@ -508,13 +515,6 @@ def parse_report(detail: Any) -> NodeReport:
     if reader.errors:
         raise ReportRejected("malformed", "; ".join(reader.errors[:8]))
     return report
-
-
-def _describe_version_mismatch(version: Any) -> str:
-    """Return the error message for an unsupported `schema_version`, including how to fix it."""
-    if version in range(1, SCHEMA_VERSION):
-        return "the agent is too old for this stack: upgrade eip-agent on all of its nodes"
-    return f"schema_version must be {SCHEMA_VERSION}: install the eip-agent that matches the stack"
 
 
 def _read_pacemaker(pacemaker: FieldReader) -> PacemakerStatus:
@@ -553,7 +553,8 @@ def _read_resources(report: FieldReader) -> dict[str, ResourceState]:
 
 def _read_resource(resource: FieldReader) -> ResourceState:
     """Read one entry of the report's `resources` object."""
-    code = resource.read_string("reason_code") if resource.has("reason_code") else None
+    codes = {code.value: code for code in ReasonCode}
+    code = resource.read_choice("reason_code", tuple(codes)) if resource.has("reason_code") else ""
     # `next_node` is null if it is unknown, and "" if no node would run the resource.
     next_node = resource.values.get("next_node")
     has_subject = resource.has("reason_subject")
@@ -566,7 +567,7 @@ def _read_resource(resource: FieldReader) -> ResourceState:
         reason=resource.read_string("reason", TEXT_PATTERN) if resource.has("reason") else "",
         claim=resource.read_integer("claim") if resource.has("claim") else None,
         group=resource.read_string("group") if resource.has("group") else "",
-        reason_code=None if code is None else ReasonCode.parse(code),
+        reason_code=codes.get(code),
         missing_service=_read_service(resource) if resource.has("missing_service") else None,
         reason_subject=subject,
         service=read_service_status(resource) if resource.has("service") else None,

@@ -18,7 +18,7 @@ RUNNING, DISABLED, UNMANAGED, UNKNOWN = "running", "disabled", "unmanaged", "unk
 INTERRUPTED_STATES = ("stopped", "failed", "starting", "stopping", "demoting", "unpromoted")
 """The states in which a resource is supposed to serve clients, but does not."""
 SERVICE_STATES = (RUNNING, *INTERRUPTED_STATES, DISABLED, UNMANAGED, UNKNOWN)
-"""The values of `ServiceInstance.state`. A state that a later release adds is read as unknown."""
+"""The values of `ServiceInstance.state`."""
 MAX_SERVICE_ENTRIES = 16
 """The most instances, and the most resource names, in a `ServiceStatus`."""
 _MAX_PROPERTIES = 32

@@ -23,7 +23,7 @@ from typing import Any, NamedTuple
 
 from eip_contract import reply
 from eip_contract.reply import Reply
-from eip_contract.report import ReasonCode
+from eip_contract.report import SCHEMA_VERSION, ReasonCode, SchemaVersionError
 from eip_contract.validation import MAX_COUNTER
 
 STATE_SORT_KEY = "state"
@@ -33,6 +33,8 @@ CHECK_SORT_KEY, FINDINGS = "watch", "found"
 holds those results as JSON text. The `alerts` key in that JSON has the cluster's problems."""
 
 # Top-level keys of the state item. `ClusterStatus` describes the values.
+SCHEMA = "sc"
+"""The item's `SCHEMA_VERSION`, which identifies its format."""
 VERSION = "v"
 NODES = "m"
 REPORTS = "r"
@@ -46,6 +48,7 @@ TOMBSTONES = "fo"
 # Keys of an entry in `NODES`, which has the EC2 data of each instance. See `NodeStatus`.
 INTERFACE = "e"
 PRIVATE_IPS = "ip"
+"""The private IPs by `PRIVATE_IP_INDEX`. An index that has no private IP holds an empty string."""
 MISSING_PRIVATE_IPS = "mi"
 """Absent unless a private IP that an Elastic IP maps to is not assigned to the interface."""
 PRIMARY_PRIVATE_IP = "pi"
@@ -63,7 +66,6 @@ DELAY = "l"
 """How long the report took to reach the arbiter, in milliseconds."""
 NODE_NAME = "n"
 EXTERNALLY_MANAGED, PACEMAKER_STATE, REASON_CODES = "fo", "p", "rc"
-AGENT_VERSION = "v"
 RESOURCE_DETAILS = "c"
 """By resource, a list of the optional fields of `ResourceState`, starting with `could_run`."""
 _SETUP_CODES = {ReasonCode.RESOURCE_MISSING.value, ReasonCode.MAINTENANCE_MODE.value}
@@ -92,8 +94,6 @@ REQUEST_FORCE = "f"
 SETTLED, MOVING = "settled", "moving"
 """The values of `PHASE`. An IP is `MOVING` from the grant until EC2 confirms the move."""
 
-UNCHOSEN_PRIVATE_IP = "0.0.0.0"  # noqa: S104 - a placeholder, which nothing listens on
-"""Fills a gap in `PRIVATE_IPS`. Version 0.3.0 requires each entry to be an IPv4 address."""
 NO_PRIVATE_IP = -1
 """The `PRIVATE_IP_INDEX` of an overlay IP, which is not associated with any private IP."""
 
@@ -177,7 +177,6 @@ class NodeStatus(NamedTuple):
             or it has no failover prediction yet.
         primary_private_ip: The primary private IP, or "" if it is the first of `private_ips`.
         missing_private_ips: The entries of `private_ips` that are not assigned to the interface.
-        agent_version: The agent's release. It is "" if unknown, and while the node claims an IP.
     """
 
     name: str = ""
@@ -192,13 +191,11 @@ class NodeStatus(NamedTuple):
     predates_setup: bool = False
     primary_private_ip: str = ""
     missing_private_ips: tuple[str, ...] = ()
-    agent_version: str = ""
 
 
 def get_private_ip(private_ips: tuple[str, ...], index: int) -> str:
     """Return the entry of a node's stored private IPs at an index, or "" if there is none."""
-    ip = private_ips[index] if 0 <= index < len(private_ips) else ""
-    return "" if ip == UNCHOSEN_PRIVATE_IP else ip
+    return private_ips[index] if 0 <= index < len(private_ips) else ""
 
 
 def describe_private_ip_problem(
@@ -336,13 +333,30 @@ def from_attribute(attribute: Mapping[str, Any]) -> Any:
     raise ValueError(f"attribute type {kind} is not supported in the state item")
 
 
+def require_schema_version(item: Mapping[str, Mapping[str, Any]]) -> None:
+    """Check the version of a state item in DynamoDB's JSON format, before anything else is read.
+
+    Raises:
+        SchemaVersionError: The item does not have `SCHEMA_VERSION`.
+    """
+    attribute = item.get(SCHEMA)
+    if attribute != to_attribute(SCHEMA_VERSION):
+        try:
+            version = attribute and from_attribute(attribute)
+        except ValueError:
+            version = attribute
+        raise SchemaVersionError("the cluster's stored state", version)
+
+
 def read_status(item: Mapping[str, Mapping[str, Any]]) -> ClusterStatus:
     """Parse a state item in DynamoDB's JSON format, as `GetItem` returns it.
 
     Raises:
-        KeyError, ValueError: The item is not a state item that this version can read.
+        SchemaVersionError: The item has another schema version.
+        KeyError, ValueError: The item is malformed.
         TypeError, AttributeError: An attribute has the wrong type.
     """
+    require_schema_version(item)
     plain_item = {key: from_attribute(value) for key, value in item.items()}
     return replace(read_plain_status(plain_item), item=item)
 
@@ -350,7 +364,7 @@ def read_status(item: Mapping[str, Mapping[str, Any]]) -> ClusterStatus:
 def read_plain_status(item: Mapping[str, Any]) -> ClusterStatus:
     """Parse a state item whose attributes are already converted to Python values.
 
-    This raises the same errors as `read_status`.
+    This does not check the schema version, but otherwise raises the same errors as `read_status`.
     """
     addresses = {name: _read_address(name, record) for name, record in item[ADDRESSES].items()}
     used_indexes = {address.private_ip_index for address in addresses.values()}
@@ -364,7 +378,6 @@ def read_plain_status(item: Mapping[str, Any]) -> ClusterStatus:
             last_report=_read_report_number(record),
             is_late=record.get(DELAY, 0) > MAX_DELAY_MS,
             predates_setup=_predates_setup(record),
-            agent_version=_require_str(record.get(AGENT_VERSION, "")),
         )
     tombstones = item.get(TOMBSTONES, {})
     return ClusterStatus(
@@ -392,13 +405,15 @@ def _read_address(resource: str, record: Mapping[str, Any]) -> AddressStatus:
         private_ip_index=_require_int(record.get(PRIVATE_IP_INDEX, 0)),
         allocation_id=_require_str(record.get(ALLOCATION, "")),
         target_stopped=bool(record.get(TARGET_STOPPED, False)),
-        # A stored reply is a list of the four fields of `Reply`: the reason and three numbers. A
-        # later release might append more values, which are ignored.
-        replies={
-            instance_id: Reply(_require_str(reason), *map(_require_int, numbers[:3]))
-            for instance_id, (reason, *numbers) in record.get(REPLIES, {}).items()
-        },
+        replies={node: _read_reply(*values) for node, values in record.get(REPLIES, {}).items()},
     )
+
+
+def _read_reply(reason: Any, *numbers: Any) -> Reply:
+    """Parse an entry of `REPLIES`, which lists the fields of `Reply`."""
+    if reason not in reply.REASONS:
+        raise ValueError(f"{reason!a:.40} is not a reason for a reply")
+    return Reply(reason, *map(_require_int, numbers))
 
 
 def _predates_setup(report: Mapping[str, Any]) -> bool:

@@ -104,7 +104,8 @@ class Store(Protocol):
     outbox until it is copied to the history. An entry therefore cannot be lost, and cannot describe
     a change that did not happen.
 
-    Every method raises `StoreError` if DynamoDB fails.
+    Every method raises `StoreError` if DynamoDB fails. If a cluster's state has another schema
+    version, a method that reads or updates the state raises `SchemaVersionError` instead.
     """
 
     def record_report(

@@ -28,7 +28,6 @@ from eip_agent.pacemaker.actions.fatal_starts import FatalStartCleanup
 from eip_agent.pacemaker.actions.merge_bans import MergeBans
 from eip_agent.pacemaker.actions.move_bans import MoveBans
 from eip_agent.pacemaker.actions.node_attribute import NodeAttribute
-from eip_agent.pacemaker.actions.obsolete_health import ObsoleteHealthCleanup
 from eip_agent.pacemaker.cluster_monitor import (
     ClusterMonitor,
     Controller,
@@ -137,7 +136,6 @@ class PacemakerSource:
         self._move_bans = MoveBans(writer, system)
         self._failover_requests = FailoverRequests(writer, self._move_bans)
         self._node_attribute = NodeAttribute(settings, writer)
-        self._obsolete_health = ObsoleteHealthCleanup(writer, system)
 
         self._monitor = ClusterMonitor(
             store,
@@ -265,7 +263,6 @@ class PacemakerSource:
             self._store.update()  # Wakes the reporter, so that it sends the new progress.
         self._node_attribute.step(snapshot)
         self._move_bans.step(snapshot)
-        self._obsolete_health.step(snapshot)
         if snapshot.failover_requests:
             # An operator is waiting for a move. Use the shortest report interval.
             return CLAIM_INTERVAL_SECONDS

@@ -48,7 +48,6 @@ from eip_agent.tools.status import (
 
 # Pacemaker may first have to wait until a start on another node has timed out.
 _START_WAIT_SECONDS = 180
-# This must exceed `ARRIVAL_GRACE_SECONDS`, which an agent of version 0.3.0 restarts each time.
 _CONFIRM_INTERVAL_SECONDS = 1.5
 _CONFIRM_COMMAND = ("eip-agent", "break-glass", "--moved")
 

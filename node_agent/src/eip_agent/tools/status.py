@@ -28,7 +28,8 @@ from eip_contract.service import RUNNING, ServiceInstance, ServiceStatus
 from eip_contract.state import SETTLED
 from eip_contract.validation import MAX_COUNTER, PARSE_ERRORS, parse_json_object
 
-from eip_agent.control import STATUS_SCHEMA_VERSION, RequestError
+from eip_agent.arbiter_client import OUTAGE_THRESHOLD_SECONDS
+from eip_agent.control import RequestError
 from eip_agent.ownership import REGISTRATION_GRACE_SECONDS
 from eip_agent.system import read_until
 
@@ -137,26 +138,17 @@ def _send_request(request: Mapping[str, str], socket_path: str) -> bytes:
         os.close(descriptor)
 
 
-def is_outdated(response: Mapping[str, Any]) -> bool:
-    """Return True if the running agent's status format differs from the one this tool expects.
-
-    This happens after an upgrade, until the agent is restarted.
-    """
-    return response.get("schema_version") != STATUS_SCHEMA_VERSION
-
-
 def format_status(response: Mapping[str, Any], now_epoch_ms: float) -> str:
     """Return the text of `eip-agent status`, with each section's label in the left column."""
     sections = {
         "agent": [f"version {response['version']}"],
         "problems": list_problems(response) or ["none detected on this node"],
     }
-    if not is_outdated(response):
-        if response["report"]:
-            sections["service"] = _format_services(response["report"])
-            sections["cluster"] = _format_cluster_view(response["report"])
-            sections["last sent"] = _format_last_sent(response, now_epoch_ms)
-        sections["arbiter"] = _format_arbiter_state(response)
+    if response["report"]:
+        sections["service"] = _format_services(response["report"])
+        sections["cluster"] = _format_cluster_view(response["report"])
+        sections["last sent"] = _format_last_sent(response, now_epoch_ms)
+    sections["arbiter"] = _format_arbiter_state(response)
     lines = []
     for label, (first_line, *other_lines) in sections.items():
         lines.append(label.ljust(_LABEL_WIDTH) + first_line)
@@ -207,7 +199,7 @@ def _format_cluster_view(report: Mapping[str, Any]) -> list[str]:
     """Return lines with this node's Pacemaker state, resources and public IPs."""
     pacemaker = report["pacemaker"]
     quorum = "quorate" if pacemaker["quorate"] else "not quorate"
-    quorum_mode = pacemaker.get("quorum_mode", "unknown")
+    quorum_mode = pacemaker["quorum_mode"]
     members = ", ".join(pacemaker["members"]) or "none"
     public_ips = "unknown"
     if report["public_ips"] is not None:
@@ -269,8 +261,6 @@ def list_problems(response: Mapping[str, Any]) -> list[str]:
     Communication problems come first, because the arbiter cannot learn of any other problem while
     it receives no reports from this node.
     """
-    if is_outdated(response):
-        return ["the running agent is too old to report errors. Run: systemctl restart eip-agent"]
     problems = list(_find_arbiter_problems(response))
     if response.get("report") is None:
         return [*problems, "the agent has not built its first report yet"]
@@ -294,6 +284,15 @@ def _find_arbiter_problems(response: Mapping[str, Any]) -> Iterator[str]:
         error = response["transports"]["eventbridge"]
         yield f"cannot send reports to EventBridge: {error}; using the function URL instead"
     yield from describe_problems(response, "publishing", "state_reads")
+    # EventBridge also accepts the reports that the arbiter then rejects.
+    unaccepted_seconds = response.get("duration_seconds", {}).get("unaccepted") or 0
+    is_explained = has_error(response, "publishing") or has_error(response, "state_reads")
+    if unaccepted_seconds >= OUTAGE_THRESHOLD_SECONDS and not is_explained:
+        duration = _format_duration_suffix(response, "unaccepted")
+        reason = "see the arbitration function's log"
+        if has_error(response, "function_url"):
+            reason = response["transports"]["function_url"]
+        yield f"the arbiter is not accepting this node's reports{duration}: {reason}"
 
 
 def _find_cluster_problems(response: Mapping[str, Any]) -> Iterator[str]:

@@ -256,7 +256,7 @@ def test_new_overlay_ip_stays_on_its_interface_until_the_demotion_ends(tmp_path:
 
 
 def create_overlay_ip_without_demotion_order(folder: Path) -> Cluster:
-    """Return a cluster whose overlay IP lacks the demotion order, as with version 0.3.0."""
+    """Return a cluster whose overlay IP lacks the demotion order."""
     cluster = Cluster(folder, DB, "", "vip")
     cluster.apply(cluster.plan("c"))
     delete = ["cibadmin", "--delete", "--xpath", "//rsc_order[@first-action='demote']"]

@@ -34,7 +34,6 @@ def build_agent_status(
     codes = {"cluster_polls": "unreadable"} if poll_error else {}
     return {
         "cluster_polls": poll_error or "ok",
-        "schema_version": 1,
         "error_codes": codes,
         "report": {"node_name": name, "pacemaker": {"state": state}},
     }

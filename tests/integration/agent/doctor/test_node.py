@@ -398,10 +398,3 @@ def test_function_url_check_resends_the_last_report(
     credentials: Any = SimpleNamespace(current=lambda: KEYS)
     finding = check_function_url(settings, credentials, agent_status)
     assert (finding.level, expected in finding.message) == (level, True)
-
-
-def test_doctor_advises_a_restart_when_the_running_agent_is_outdated() -> None:
-    status = build_agent_status()
-    del status["schema_version"]
-    (finding,) = node_checks.check_agent(status)
-    assert (finding.level, finding.remediation) == ("warning", "Run: systemctl restart eip-agent")

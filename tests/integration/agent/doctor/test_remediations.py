@@ -180,7 +180,7 @@ def test_remediation_uses_the_aws_message_only_if_the_aws_code_is_ambiguous(
     ("response", "expected"),
     [
         (build_response(429, b""), "quota"),
-        (build_response(200, b'{"Item": {}}'), "same version"),
+        (build_response(200, b'{"Item": {}}'), "same release"),
         (build_response(200, b"<html>"), "did not come from AWS"),
         (b"", "closes connections early"),
     ],
@@ -268,8 +268,8 @@ def test_remediation_matches_the_imds_response(
     assert expected in get_call_remediation(call, METADATA)
 
 
-def test_remediation_is_generic_for_a_code_of_another_version() -> None:
-    assert get_remediation("added_later", EVENTS) == READ_AGENT_LOG
+def test_remediation_is_generic_for_a_code_without_specific_advice() -> None:
+    assert get_remediation("unreadable", EVENTS) == READ_AGENT_LOG
 
 
 def get_only_remediation(findings: Iterable[Finding]) -> str:

@@ -141,16 +141,6 @@ def test_instance_is_left_alone(changes: Changes) -> None:
     assert Agent(BUSY).run(range(60), active(n1="failed", n2="started") | changes) is None
 
 
-def test_node_with_an_old_agent_is_neither_cleaned_up_nor_banned() -> None:
-    old: Changes = {
-        "arbiter__old_agents": frozenset({"n3"}),
-        "pacemaker__membership__members": ("n1", "n2", "n3"),
-    }
-    assert Agent().run(range(60), active(n1="started", n3="failed") | old) is None
-    changes = Agent().run(range(60), active(n1="started", n2="failed") | old)
-    assert changes == (6, ["ban n2", probe("cleanup", "n2")])
-
-
 def test_probe_is_repeated_without_a_second_ban() -> None:
     agent, stale = Agent(), active(n1="started", n2="started") | STALE
     assert agent.run(range(3), stale)

@@ -11,7 +11,6 @@ from eip_agent.node_state import NodeState
 
 from tests.support.agent.builders import PEER, status
 from tests.support.agent.requests import (
-    BAN,
     BANS_ME,
     BUSY,
     PROMOTABLE,
@@ -83,21 +82,13 @@ def test_target_removes_the_ban_after_ten_seconds_without_aws(fault: dict[str, A
     assert driver.run(state_with_ban(10, **fault), dc_state=BUSY) == [UNBAN]
 
 
-@pytest.mark.parametrize(
-    ("old_agent", "changes", "lifetime_seconds", "renewals"),
-    [("n2", {}, 10, 3), ("n2", PROMOTABLE, 10, 0), ("former-member", {}, 600, 0)],
-)
-def test_ban_is_short_if_a_peer_would_not_remove_it(
-    old_agent: str, changes: dict[str, Any], lifetime_seconds: int, renewals: int
-) -> None:
-    driver, changes = RequestDriver(), {**changes, "arbiter__old_agents": frozenset({old_agent})}
+def test_ban_expires_after_ten_minutes_and_is_not_renewed() -> None:
+    driver = RequestDriver()
     before = int(driver.pacemaker.time())
-    driver.run(state_with_request(**changes))
+    driver.run(state_with_request())
     (end,) = re.findall(r' end="([^"]+)"', driver.pacemaker.calls[0])
-    created_at = datetime.fromisoformat(end).timestamp() - lifetime_seconds
-    assert before <= created_at <= driver.pacemaker.time()
-    states = (state_with_ban(now, **changes) for now in range(1, 10))
-    assert driver.run(*states, dc_state=BUSY) == [BAN] * renewals
+    assert before <= datetime.fromisoformat(end).timestamp() - 600 <= driver.pacemaker.time()
+    assert driver.run(*(state_with_ban(now) for now in range(1, 10)), dc_state=BUSY) == []
 
 
 def test_idle_cluster_keeps_the_ban_for_ten_seconds() -> None:

@@ -68,7 +68,7 @@ class InterfaceNames(_DifferentNames):
         return service
 
     def after_switchover(self, ctx: OnboardingContext) -> None:
-        """Configure one node's interface for all nodes, as version 0.3.0 did, and fix that."""
+        """Configure one node's interface for all nodes, and then fix that."""
         _expect_address(ctx, "lo")
         nic = _INTERFACES[ctx.active]
         with ctx.step("one_name"):

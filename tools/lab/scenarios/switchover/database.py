@@ -49,7 +49,7 @@ def _use_infinite_stickiness(ctx: ProductionContext) -> Iterator[None]:
 
 @contextlib.contextmanager
 def _remove_order(ctx: ProductionContext) -> Iterator[None]:
-    """Let the IP start before the promotion, as in a cluster that version 0.3.0 has set up."""
+    """Let the IP start before the promotion, as in a cluster without the promotion order."""
     order = ctx.pacemaker.run("cibadmin --query --xpath //rsc_order")
     ctx.pacemaker.run("cibadmin --delete --xpath //rsc_order")
     yield

@@ -15,6 +15,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any
 
+from eip_contract.report import SchemaVersionError
 from eip_contract.validation import NAME_PATTERN, format_untrusted
 
 from eip_arbiter.api import commands, failover, queries
@@ -113,6 +114,8 @@ def dispatch(
         # The last attempt does not suppress `ConflictError`. That error is a `RefusedError`, so the
         # caller receives a refusal.
         return action.run(deps, Payload(name, event, context.aws_request_id))
+    except SchemaVersionError as error:
+        raise RefusedError(str(error)) from error
     except StoreError as error:
         if action.is_read_only:
             raise UnavailableError(f"cannot read the table: {error}") from error

@@ -151,8 +151,8 @@ class Arbiter:
 
         Raises:
             ReportRejected: The report was not stored. The reason is `incarnation_ahead`,
-                `duplicate`, `stale`, `unknown_cluster`, `not_tagged`, `ambiguous_address` or
-                `describe_backoff`.
+                `duplicate`, `stale`, `unknown_cluster`, `not_tagged`, `ambiguous_address`,
+                `describe_backoff` or `schema_version`.
         """
         self._reject_future_incarnation(report)
         outcome = self._record_report(report, sent_at_ms)

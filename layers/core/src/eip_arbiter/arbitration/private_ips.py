@@ -2,16 +2,13 @@
 
 An Elastic IP maps to the entry of `Node.private_ips` at its `private_ip_index`. The stored list is
 the record of the choices: an entry that an Elastic IP uses keeps its value and its index when other
-private IPs are assigned or unassigned. A list that version 0.3.0 stored is a valid record too, and
-agents of that version find the right entry in a newer list.
+private IPs are assigned or unassigned.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
-
-from eip_contract.state import UNCHOSEN_PRIVATE_IP
 
 from eip_arbiter.decision.models import Address, Node
 from eip_arbiter.ports import TAG_PRIVATE_IP_PREFIX
@@ -104,4 +101,4 @@ def _arrange(chosen: Mapping[int, str], secondary_ips: Iterable[str]) -> tuple[s
     others = [ip for ip in secondary_ips if ip not in chosen.values()]
     length = max(len(chosen) + len(others), max(chosen, default=-1) + 1)
     remaining = iter(others)
-    return tuple(chosen.get(i) or next(remaining, UNCHOSEN_PRIVATE_IP) for i in range(length))
+    return tuple(chosen.get(i) or next(remaining, "") for i in range(length))

@@ -23,13 +23,14 @@ Terms:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import MISSING, fields, replace
 from typing import Any, Generic, NamedTuple, TypeVar
 
 from eip_contract import state as key
 from eip_contract.reply import Reply
 from eip_contract.report import (
+    SCHEMA_VERSION,
     Duplicate,
     MissingService,
     ReasonCode,
@@ -38,7 +39,6 @@ from eip_contract.report import (
 )
 from eip_contract.service import ServiceInstance, ServiceStatus
 from eip_contract.state import to_attribute
-from eip_contract.validation import to_display_name
 
 from eip_arbiter.decision.models import (
     Address,
@@ -143,7 +143,7 @@ class Codec(Generic[T]):
         }
 
     def decode(self, record: Mapping[str, Any], /, **other_fields: Any) -> T:
-        """Build the dataclass from a record, ignoring unknown keys.
+        """Build the dataclass from a record.
 
         `other_fields` supplies the fields that are stored outside this record.
         """
@@ -155,16 +155,6 @@ class Codec(Generic[T]):
         return self._record_type(**values, **other_fields)
 
 
-def _decode_list(record_type: type[T], values: Sequence[Any]) -> T:
-    """Build a dataclass or named tuple from a list of its field values in declaration order.
-
-    New fields are only ever appended, so extra values come from a newer release and are ignored.
-    """
-    # Both dataclasses and named tuples list their field names in `__match_args__`.
-    field_count = len(record_type.__match_args__)  # type: ignore[attr-defined] # see above
-    return record_type(*values[:field_count])
-
-
 def _encode_progress(progress: RequestProgress) -> list[str]:
     """Return a node's progress on an operator's failover request as a list.
 
@@ -174,7 +164,7 @@ def _encode_progress(progress: RequestProgress) -> list[str]:
     return [*values, progress.detail] if progress.state == "failed" else values
 
 
-# The stored format of each record. A key must never change, because existing items use it.
+# The stored format of each record. Any change requires a new `SCHEMA_VERSION`.
 
 NODE = Codec(
     Node,
@@ -195,7 +185,7 @@ _SERVICE = Codec(
     ServiceStatus,
     instances=Key(
         "i",
-        lambda raw: tuple(_decode_list(ServiceInstance, word.split(":")) for word in raw.split()),
+        lambda raw: tuple(ServiceInstance(*word.split(":")) for word in raw.split()),
         lambda instances: " ".join(
             each.node if each == ServiceInstance(each.node) else ":".join(each)
             for each in instances
@@ -223,12 +213,12 @@ _REPORT = Codec(
     health_failures="f",
     public_ips="ips",
     is_uninstalled="lf",
-    agent_version=key.AGENT_VERSION,
+    agent_version="v",
     unconfigured="uc",
     fencing="fe",
     peers_without_aws="pw",
     externally_managed=key.EXTERNALLY_MANAGED,
-    request=Key("o", lambda raw: _decode_list(RequestProgress, raw), _encode_progress),
+    request=Key("o", lambda raw: RequestProgress(*raw), _encode_progress),
 )
 _FAILOVER_REQUEST = Codec(
     FailoverRequest,
@@ -263,7 +253,7 @@ _ADDRESS = Codec(
     ended_requests="eo",
     replies=Key(
         key.REPLIES,
-        lambda raw: {instance: _decode_list(Reply, raw[instance]) for instance in raw},
+        lambda raw: {instance: Reply(*raw[instance]) for instance in raw},
         lambda replies: {instance: list(reply) for instance, reply in replies.items()},
     ),
     granted_at_ms="g",
@@ -342,14 +332,14 @@ def _decode_report(record: Mapping[str, Any]) -> LastReport:
     `RESOURCE_STATES` and `RESOURCE_DETAILS`, and over the list `STARTS_BEFORE_PROMOTION`.
     """
     details = record.get(RESOURCE_DETAILS, {})
-    codes = {name: ReasonCode.parse(code) for name, code in record.get(REASON_CODES, {}).items()}
+    codes = {name: ReasonCode(code) for name, code in record.get(REASON_CODES, {}).items()}
     resources = {}
-    for name, (state, for_ms, *_unknown_fields) in record[RESOURCE_STATES].items():
-        status = _decode_list(ResourceState, [state, for_ms, *details.get(name, ())])
+    for name, (state, for_ms) in record[RESOURCE_STATES].items():
+        status = ResourceState(state, for_ms, *details.get(name, ()))
         values = record.get(MISSING_SERVICES, {}).get(name)
-        missing = _decode_list(MissingService, values) if values else None
+        missing = MissingService(*values) if values else None
         values = record.get(DUPLICATES, {}).get(name)
-        duplicate = _decode_list(Duplicate, values) if values else None
+        duplicate = Duplicate(*values) if values else None
         service = record.get(SERVICES, {}).get(name)
         resources[name] = replace(
             status,
@@ -363,21 +353,7 @@ def _decode_report(record: Mapping[str, Any]) -> LastReport:
             lacks_merge_settings=name in record.get(LACKS_MERGE_SETTINGS, ()),
             inherits_block=record.get(INHERITS_BLOCK, {}).get(name, ""),
         )
-    resources = {name: _replace_invalid_names(status) for name, status in resources.items()}
     return _REPORT.decode(record, resources=resources)
-
-
-def _replace_invalid_names(status: ResourceState) -> ResourceState:
-    """Validate the names that earlier versions of the arbiter stored as free text."""
-    missing, duplicate = status.missing_service, status.duplicate
-    if not (missing or duplicate or status.inherits_block):
-        return status
-    return replace(
-        status,
-        missing_service=missing and missing._replace(resource=to_display_name(missing.resource)),
-        duplicate=duplicate and duplicate._replace(resource=to_display_name(duplicate.resource)),
-        inherits_block=to_display_name(status.inherits_block),
-    )
 
 
 def _decode_outbox_entry(cluster_id: str, version: int, record: Mapping[str, Any]) -> HistoryEntry:
@@ -481,6 +457,7 @@ def encode_state_for_nodes(state: ClusterState) -> dict[str, Any]:
     nodes = state.nodes.values()
     reports = {node.instance_id: encode_report(node.report) for node in nodes if node.report}
     return {
+        key.SCHEMA: SCHEMA_VERSION,
         key.VERSION: state.version,
         key.TABLE_ID: state.table_id,
         key.NODES: {node.instance_id: NODE.encode(node) for node in nodes},

@@ -12,6 +12,9 @@ Each change to the state item is a single conditional call. Never use transactio
 item. During a failover, nodes send reports frequently, and a transaction would conflict with the
 writes that store those reports.
 
+A state item with another schema version is never used or changed: every update of a state item
+requires the version, and `decode_item` raises `SchemaVersionError` for such an item.
+
 Terms:
 
 - A *report* is the status message that the agent on each node sends periodically.
@@ -37,7 +40,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from botocore.exceptions import BotoCoreError, ClientError
 from eip_contract import state as key
-from eip_contract.report import NodeReport
+from eip_contract.report import SCHEMA_VERSION, NodeReport
 
 from eip_arbiter.aws import codec
 from eip_arbiter.aws.codec import Changes
@@ -150,6 +153,8 @@ class Table:
         applied.
         """
         item_key = {"pk": key.cluster_partition_key(cluster_id), "sk": sort_key}
+        if sort_key == key.STATE_SORT_KEY:
+            conditions = [_equals((key.SCHEMA,), SCHEMA_VERSION), *conditions]
         return self._update_by_key(item_key, changes, conditions, is_own_write)
 
     def _update_by_key(
@@ -379,7 +384,8 @@ class DynamoDbStore(Table):
         # If the state item is deleted and recreated, the terms of its IPs restart. Each new item
         # gets a random ID, so that nodes can distinguish such a restart from outdated data.
         table_id = secrets.token_hex(4)
-        self._put_if_absent({**state_key, **empty_maps, key.VERSION: 0, key.TABLE_ID: table_id})
+        header = {key.SCHEMA: SCHEMA_VERSION, key.VERSION: 0, key.TABLE_ID: table_id}
+        self._put_if_absent({**state_key, **header, **empty_maps})
 
         node = replace(node, zone=node.zone.replace(self._region, codec.REGION_PLACEHOLDER))
         add_node = _INCREMENT_VERSION | {(key.NODES, node.instance_id): codec.NODE.encode(node)}
@@ -506,5 +512,11 @@ def encode_item(item: Item) -> dict[str, Any]:
 
 
 def decode_item(item: Item) -> dict[str, Any]:
-    """Convert DynamoDB's typed attributes to plain values."""
+    """Convert DynamoDB's typed attributes to plain values.
+
+    Raises:
+        SchemaVersionError: The item is a state item with another schema version.
+    """
+    if item.get("sk") == key.to_attribute(key.STATE_SORT_KEY):
+        key.require_schema_version(item)
     return {name: key.from_attribute(value) for name, value in item.items()}

@@ -17,12 +17,12 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, TypeVar
 
 from eip_contract import state as key
+from eip_contract.report import SchemaVersionError
 from eip_contract.validation import PARSE_ERRORS
 
 from eip_arbiter.aws.codec import HAS_OUTAGE, Changes, Codec, Key, decode_state, strip_rule_prefix
@@ -31,8 +31,6 @@ from eip_arbiter.aws.email_limiter import MOVE_EMAIL_PREFIX
 from eip_arbiter.decision.models import HistoryEntry, HistoryFacts
 from eip_arbiter.health.checker import ClusterRecord
 from eip_arbiter.health.models import (
-    PROBLEM_KINDS,
-    SEVERITIES,
     AlertState,
     CheckResult,
     Ec2Findings,
@@ -61,32 +59,13 @@ T = TypeVar("T")
 #
 # The keys are listed explicitly so that renaming a Python field does not change the stored format.
 # `eip-agent doctor` on the nodes also reads the keys that are marked `always`.
-#
-# After a rollback, the document might have been written by a newer release. The decoder therefore
-# ignores unknown keys and skips entries that it cannot interpret. Skipping is safe because the next
-# check finds every current problem again. At worst, an alert is sent a second time.
-
-
-def _build_choice_decoder(choices: Collection[str]) -> Callable[[Any], str]:
-    """Return a decoder that accepts only `choices` and raises `ValueError` for other values."""
-
-    def decode(raw: Any) -> str:
-        if raw not in choices:
-            raise ValueError(f"unknown value: {raw!r}")
-        return str(raw)
-
-    return decode
 
 
 def _build_map_key(stored_key: str, codec: Codec[T]) -> Key:
-    """Return the `Key` for a map whose values use `codec`. Decoding skips unreadable values."""
+    """Return the `Key` for a map whose values use `codec`."""
 
     def decode(records: Mapping[str, Any]) -> dict[str, T]:
-        values = {}
-        for name, record in records.items():
-            with suppress(*PARSE_ERRORS):
-                values[name] = codec.decode(record)
-        return values
+        return {name: codec.decode(record) for name, record in records.items()}
 
     def encode(values: Mapping[str, T]) -> dict[str, Any]:
         return {name: codec.encode(value) for name, value in values.items()}
@@ -98,8 +77,8 @@ _PROBLEM = Codec(
     Problem,
     cluster="cluster",
     subject="subject",
-    kind=Key("kind", _build_choice_decoder(PROBLEM_KINDS)),
-    severity=Key("severity", _build_choice_decoder(SEVERITIES), always=True),
+    kind="kind",
+    severity=Key("severity", always=True),
     message=Key("message", always=True),
     details=Key("details", always=True),
     remediation="remediation",
@@ -117,8 +96,7 @@ _ALERT_STATE = Codec(
     AlertState,
     problem=Key("problem", _PROBLEM.decode, _PROBLEM.encode, always=True),
     count="count",
-    # The severity is "" if no alert is open.
-    notified_severity=Key("notified_severity", _build_choice_decoder(("", *SEVERITIES))),
+    notified_severity="notified_severity",
     notified_zone="notified_zone",
     awaits_repair="awaits_repair",
     reported_stages="reported_stages",
@@ -154,7 +132,8 @@ def encode_check_result(result: CheckResult) -> str:
 def decode_check_result(document: str, silences: Mapping[str, int]) -> CheckResult:
     """Build a check's result from its JSON document and the cluster's silences.
 
-    If the document is unreadable, the result contains only the silences.
+    If the document is unreadable, the result contains only the silences. That is safe, because the
+    next check finds every current problem again. At worst, an alert is sent a second time.
     """
     try:
         return _CHECK_RESULT.decode(json.loads(document), silences=silences)
@@ -324,6 +303,8 @@ def _decode_cluster(cluster_id: str, items: Mapping[str, Any], region: str) -> C
     try:
         state = decode_state(cluster_id, decode_item(state_item), region)
         last_check = _decode_check_item(decode_item(items.get(key.CHECK_SORT_KEY, {})))
+    except SchemaVersionError as error:
+        return ClusterRecord(cluster_id, error=str(error))
     except Exception as error:  # noqa: BLE001 - one malformed item must not hide other clusters
         reason = f"the stored data is malformed: {type(error).__name__}: {error}"
         return ClusterRecord(cluster_id, error=reason)
@@ -341,8 +322,7 @@ def _decode_check_item(item: Mapping[str, Any]) -> CheckResult:
 
 def _decode_history(cluster_id: str, item: Mapping[str, Any]) -> HistoryEntry:
     """Build a history entry from an item that `DynamoDbStore.append_history` wrote."""
-    # A newer release might append fields to the sort key. Such fields are ignored.
-    _prefix, at_ms, version, resource, term, kind, *_unknown_fields = item["sk"].split("#")
+    _prefix, at_ms, version, resource, term, kind = item["sk"].split("#")
     return HistoryEntry(
         cluster_id=cluster_id,
         version=int(version),

@@ -159,8 +159,7 @@ class LastReport:
         externally_managed: The resources whose IP is moved by another resource agent, such as
             awseip.
         unconfigured: The IDs of the instances that are not in the node's Corosync node list.
-        agent_version: The release of the agent. It is "" if the agent omits it, and
-            while the node awaits a grant.
+        agent_version: The release of the agent. It is "" while the node awaits a grant.
         fencing: The fencing state of each node that is unclean or was just fenced, by node name.
         peers_without_aws: The names of the members whose agents run but cannot reach the arbiter.
     """
@@ -283,7 +282,7 @@ class HistoryFacts:
         claimant: The name of the node whose claim is refused in a split-brain.
         request_id: The failover request that was accepted or applied.
         ended_request_id: The failover request that ended.
-        request_outcome: How that request ended. None if a newer release wrote an unknown value.
+        request_outcome: How that request ended.
         by: The operator who requested the action.
         tag_change: The effect of a change of EC2 tags.
         reason: Why the IP was granted or the request ended. This text is only displayed.
@@ -316,23 +315,22 @@ class HistoryFacts:
 
     @classmethod
     def from_json(cls, raw: Mapping[str, Any]) -> HistoryFacts:
-        """Read the output of `to_json`, ignoring keys and values that a newer release added."""
+        """Read the output of `to_json`."""
+        outcome, tag_change = raw.get("request_outcome"), raw.get("tag_change")
         return cls(
             node=raw.get("node", ""),
             previous_node=raw.get("previous_node", ""),
             claimant=raw.get("claimant", ""),
             request_id=raw.get("request_id", ""),
             ended_request_id=raw.get("ended_request_id", ""),
-            request_outcome=_OUTCOMES.get(raw.get("request_outcome", "")),
+            request_outcome=RequestOutcome(outcome) if outcome else None,
             by=raw.get("by", ""),
-            tag_change=_TAG_CHANGES.get(raw.get("tag_change", "")),
+            tag_change=TagChange(tag_change) if tag_change else None,
             reason=raw.get("reason", ""),
         )
 
 
 NO_FACTS = HistoryFacts()
-_OUTCOMES = {outcome.value: outcome for outcome in RequestOutcome}
-_TAG_CHANGES = {change.value: change for change in TagChange}
 
 
 class Phase(Enum):

@@ -72,7 +72,7 @@ def update_replies(context: RuleContext, keep: Keep) -> Keep | Update:
         if report is None or resource_state is None or not context.is_fresh(node):
             continue
         # A reply with the reason "" stands for no previous reply.
-        previous_reply = address.replies.get(instance_id, Reply(""))
+        previous_reply = address.replies.get(instance_id, Reply(reasons.UNDECIDED))
         builder = _ReplyBuilder(context, node, report, resource_state, previous_reply)
         # R072 is the rule that detects a split-brain.
         if reason := builder.choose_reason(is_split_brain=keep.rule == "R072"):
@@ -108,7 +108,7 @@ class _ReplyBuilder:
         node: The node to reply to.
         report: The node's last report, which is fresh.
         resource: The state of the IP's resource in that report.
-        previous_reply: The stored reply to the node. Its reason is "" if there is none.
+        previous_reply: The stored reply to the node. Its reason is `UNDECIDED` if there is none.
     """
 
     context: RuleContext

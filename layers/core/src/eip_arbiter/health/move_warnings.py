@@ -35,7 +35,7 @@ def list_move_warnings(context: RuleContext) -> list[MoveWarning]:
     """Return the warnings for all floating IPs of the context's cluster.
 
     The arbiter does not know Pacemaker's colocations, so any IP might move along with the requested
-    one. One node's report is enough, because an older agent does not report the risk.
+    one. One node's report is enough.
     """
     resources = {
         name

@@ -237,7 +237,7 @@ def is_excluded_on_purpose(context: RuleContext, node: Node, findings: Ec2Findin
     reported = get_reported_resource(context, node)
     # If Pacemaker would not run the resource and the reason is unknown, the cause might be a
     # failure. Treat that case as a fault, so that the node's problem is not hidden.
-    if reported.could_run is False and reported.reason_code in (None, ReasonCode.UNKNOWN):
+    if reported.could_run is False and reported.reason_code is None:
         return False
     has_failed = reported.reason_code in (ReasonCode.RESOURCE_FAILED, ReasonCode.START_RETRYING)
     return not (

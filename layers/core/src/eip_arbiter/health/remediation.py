@@ -11,7 +11,6 @@ from typing import Any, NamedTuple
 
 from eip_contract.fencing import FENCED
 from eip_contract.report import ReasonCode
-from eip_contract.state import UNCHOSEN_PRIVATE_IP
 from eip_contract.validation import SUBJECT_PATTERN
 
 from eip_arbiter.decision import liveness, rules
@@ -336,7 +335,7 @@ def _find_private_ip_repair(context: RuleContext, node: Node) -> Repair | None:
     )
     ip = node.chosen_private_ip(index)
     # New private IPs fill the free indexes in ascending order.
-    count = index + 1 - sum(each != UNCHOSEN_PRIVATE_IP for each in node.private_ips[:index])
+    count = index + 1 - sum(bool(each) for each in node.private_ips[:index])
     option = (
         f"--private-ip-addresses {ip}" if ip else f"--secondary-private-ip-address-count {count}"
     )

@@ -16,7 +16,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from eip_contract.report import OUTAGE_GRACE_MS, ReasonCode, ResourceState
-from eip_contract.service import DISABLED, RUNNING, SERVICE_STATES, UNKNOWN, keep_valid_name
+from eip_contract.service import DISABLED, SERVICE_STATES, UNKNOWN, keep_valid_name
 
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import Address, LastReport, Node
@@ -113,14 +113,13 @@ def _read_own_report(report: LastReport, reported: ResourceState, name: str) -> 
     # The agent learns of each start and stop of the IP's resource before Pacemaker shows it.
     if reported.state != "started":
         return Observation(reported.state, name, observed.since_ms or since_ms)
-    if reported.service or report.pacemaker_state not in _JOINED_STATES:
+    missing = reported.missing_service
+    if reported.service or not missing or report.pacemaker_state not in _JOINED_STATES:
         return observed
-    # Version 0.3.0 reports only a lasting fault. Later versions report "unknown" here otherwise.
-    if missing := reported.missing_service:
-        state = missing.state if missing.state in SERVICE_STATES else UNKNOWN
-        since_ms = max(since_ms, report.sent_at_ms - OUTAGE_GRACE_MS)
-        return Observation(state, keep_valid_name(missing.resource), since_ms)
-    return Observation(RUNNING)
+    # An agent that cannot observe the service keeps reporting a lasting fault, or else "unknown".
+    state = missing.state if missing.state in SERVICE_STATES else UNKNOWN
+    since_ms = max(since_ms, report.sent_at_ms - OUTAGE_GRACE_MS)
+    return Observation(state, keep_valid_name(missing.resource), since_ms)
 
 
 def _read_service_status(report: LastReport, node_name: str, name: str) -> Observation:

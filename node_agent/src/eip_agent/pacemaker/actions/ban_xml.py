@@ -24,7 +24,6 @@ def build_ban(
     now: float,
     label: str = "rule",
     role: str = "",
-    lifetime_seconds: int = BAN_LIFETIME_SECONDS,
 ) -> ET.Element:
     """Return a location constraint that bans a resource from each node that meets all conditions.
 
@@ -35,7 +34,6 @@ def build_ban(
         now: The start of the ban's lifetime, in seconds since the epoch.
         label: The end of the rule's ID, which `crm_mon` shows to all agents.
         role: The only role to ban, or "" for all roles.
-        lifetime_seconds: The time after which Pacemaker ignores the ban.
     """
     location = ET.Element("rsc_location", id=constraint_id, rsc=resource)
     rule_id = f"{constraint_id}.{label}"
@@ -44,7 +42,7 @@ def build_ban(
         rule.set("role", role)  # Pacemaker would ignore a role on the constraint.
     for index, condition in enumerate(conditions):
         ET.SubElement(rule, "expression", condition, id=f"{rule_id}-{index}")
-    end = time.strftime("%Y-%m-%d %H:%M:%SZ", time.gmtime(now + lifetime_seconds))
+    end = time.strftime("%Y-%m-%d %H:%M:%SZ", time.gmtime(now + BAN_LIFETIME_SECONDS))
     ET.SubElement(rule, "date_expression", id=f"{rule_id}-end", operation="lt", end=end)
     return location
 

@@ -108,8 +108,7 @@ class DuplicateCleanup:
             return
         for resource in sorted(snapshot.resources.ip_resources):
             for node, state in snapshot.resources.duplicates.get(resource, {}).items():
-                # An old agent's node is not banned, so a cleanup could move the service there.
-                if state == "failed" and node not in snapshot.arbiter.old_agents:
+                if state == "failed":
                     yield _Removal(resource, node, "--cleanup")
                 elif node == snapshot.node_name and self._is_stale(snapshot, resource):
                     yield _Removal(resource, node, "--refresh")

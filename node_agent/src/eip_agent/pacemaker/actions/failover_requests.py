@@ -208,7 +208,6 @@ class FailoverRequests:
             promotable=service.status.promotable,
             parts={name: service.status.top_level.get(name, name) for name in service.parts},
             bundle_nodes=service.status.bundle_nodes,
-            has_old_peer=not snapshot.arbiter.old_agents.isdisjoint(snapshot.membership.members),
         )
         result = self._bans.create(change, move)
         if result.status == 0:

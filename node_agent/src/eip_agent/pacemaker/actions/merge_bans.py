@@ -64,11 +64,8 @@ class MergeBans:
         self._written_at = NEVER
 
     def restrict(self, snapshot: NodeState, resource: str, allowed: Collection[str]) -> WriteResult:
-        """Ban a resource from exactly those members that are not in `allowed`.
-
-        A node with an old agent is never banned, because it would stay banned if this node failed.
-        """
-        members = set(snapshot.membership.members) - snapshot.arbiter.old_agents
+        """Ban a resource from exactly those members that are not in `allowed`."""
+        members = set(snapshot.membership.members)
         banned = members.difference(allowed)
         current = {node for node in members if (resource, node) in snapshot.resources.merge_bans}
         if snapshot.poll.read_at <= self._written_at:

@@ -10,9 +10,6 @@ stickiness, and it overrides the negative score with which a resource agent forb
 The target's agent creates the ban, but every agent removes it when the move is over. The removal
 therefore depends neither on the target nor on AWS. docs/internals/switchover.md has the reasons for
 each rule.
-
-An agent of version 0.3 removes no bans. While a peer has that version, the ban expires as quickly
-as that version's own constraints, and the target renews it unless there is a promotable clone.
 """
 
 from __future__ import annotations
@@ -23,7 +20,7 @@ from dataclasses import dataclass
 from eip_agent.log import Logger
 from eip_agent.node_state import NEVER, MoveBan, NodeState
 from eip_agent.ownership import is_view_current
-from eip_agent.pacemaker.actions.ban_xml import BAN_LIFETIME_SECONDS, build_ban, build_patch_command
+from eip_agent.pacemaker.actions.ban_xml import build_ban, build_patch_command
 from eip_agent.pacemaker.actions.cib_writer import CibWriter, DcState, WriteResult
 from eip_agent.pacemaker.crm_mon import MOVE_BAN_PREFIX
 from eip_agent.system import System
@@ -36,8 +33,6 @@ _MIN_BAN_AGE_SECONDS = 10.0
 _AWS_TIMEOUT_SECONDS = 10.0
 # Reads from DynamoDB are eventually consistent, so a node can see a ban before it sees the request.
 _STATUS_LAG_SECONDS = 2.0
-# The lifetime and the renewal interval of a ban while a peer has an old agent.
-_SHORT_LIFETIME_SECONDS, _RENEWAL_SECONDS = 10, 3.0
 # The exit status of `cibadmin` if a change does not conform to the CIB's schema.
 _EXIT_INVALID_CONFIGURATION = 78
 
@@ -54,7 +49,6 @@ class Move:
         parts: Maps each part of the service to its top-level resource.
         bundle_nodes: The containers on the target. Pacemaker treats each as a node of its own, so
             the ban must exempt them too.
-        has_old_peer: Whether a member's agent would not remove the ban if the target failed.
     """
 
     request_id: str
@@ -63,7 +57,6 @@ class Move:
     promotable: Collection[str]
     parts: Mapping[str, str]
     bundle_nodes: Collection[str]
-    has_old_peer: bool = False
 
 
 @dataclass(frozen=True)
@@ -75,13 +68,11 @@ class _Constraint:
             constraint, and two requests can never ban a resource from all nodes together.
         resource: The top-level resource.
         conditions: The XML attributes of each `<expression>` element.
-        lifetime_seconds: The time after which Pacemaker ignores the constraint.
     """
 
     id: str
     resource: str
     conditions: list[dict[str, str]]
-    lifetime_seconds: int = BAN_LIFETIME_SECONDS
 
 
 @dataclass
@@ -92,15 +83,11 @@ class _TrackedBan:
         seen_at: When the agent created the ban or first saw it, in monotonic seconds.
         has_request_ended: Whether the ban's request is known to have ended.
         has_start_failed: Whether it ended because a start or promotion failed on this node.
-        move: The ban's move, if this agent created the ban.
-        renewed_at: When this agent last renewed the ban, in monotonic seconds.
     """
 
     seen_at: float
     has_request_ended: bool = False
     has_start_failed: bool = False
-    move: Move | None = None
-    renewed_at: float = NEVER
 
 
 class MoveBans:
@@ -129,7 +116,7 @@ class MoveBans:
                 break
         if not result.is_postponed:  # A command that timed out may have created the ban.
             self._written_at = self._system.monotonic()
-            self._tracked[move.request_id] = _TrackedBan(self._written_at, move=move)
+            self._tracked[move.request_id] = _TrackedBan(self._written_at)
         return result
 
     def release(self, request_id: str, *, has_start_failed: bool = False) -> None:
@@ -164,17 +151,6 @@ class MoveBans:
                 self._remove(request_id, reason, urgent=True)
             elif reason := self._explain_end(snapshot, ban, tracked):
                 self._remove(request_id, reason, urgent=tracked.has_start_failed)
-            else:
-                self._renew_if_due(snapshot, tracked)
-
-    def _renew_if_due(self, snapshot: NodeState, tracked: _TrackedBan) -> None:
-        """Renew a short ban, if aborting the transition is harmless. An expiry aborts nothing."""
-        move = tracked.move
-        is_due = snapshot.now - max(tracked.seen_at, tracked.renewed_at) >= _RENEWAL_SECONDS
-        if move and move.has_old_peer and is_due and not snapshot.resources.promotable:
-            command = _build_command(move, "", self._system.time())
-            if self._writer.write(f"request {move.request_id}", command).status == 0:
-                tracked.renewed_at = snapshot.now
 
     def _explain_end(self, snapshot: NodeState, ban: MoveBan, tracked: _TrackedBan) -> str:
         """Return why a ban is no longer needed, or "" if its move is still in progress."""
@@ -240,7 +216,6 @@ def _build_command(move: Move, promoted_role: str, now: float) -> list[str]:
             now=now,
             label=move.request_id,
             role=promoted_role if ban.resource in move.promotable else "",
-            lifetime_seconds=ban.lifetime_seconds,
         )
         for ban in _list_constraints(move, now)
     ]
@@ -255,9 +230,8 @@ def _list_constraints(move: Move, now: float) -> Iterator[_Constraint]:
         {"attribute": "#uname", "operation": "ne", "value": node}
         for node in (move.target, *move.bundle_nodes)
     ]
-    lifetime_seconds = _SHORT_LIFETIME_SECONDS if move.has_old_peer else BAN_LIFETIME_SECONDS
     for resource in move.resources:
-        yield _Constraint(MOVE_BAN_PREFIX + resource, resource, is_other_node, lifetime_seconds)
+        yield _Constraint(MOVE_BAN_PREFIX + resource, resource, is_other_node)
     # If no agent removes the ban after a refused promotion, Pacemaker retries that promotion. The
     # retry has no demotion in its transition, so the resource agent would not refuse it again.
     is_new = {"operation": "gte", "type": "number", "value": str(int(now))}

@@ -167,7 +167,9 @@ _API_REMEDIATIONS = {
     ),
     # The service.
     ErrorCode.NOT_FOUND: "Set {setting} and `region` to the values in the stack's outputs.",
-    ErrorCode.STATE_UNREADABLE: "Upgrade the agent and the arbiter to the same version.",
+    ErrorCode.STATE_UNREADABLE: (
+        "Upgrade the stack and the agents to the same release, and undo any edit of the table."
+    ),
     ErrorCode.THROTTLED: "If the error persists, check the account's quota usage in this region.",
     ErrorCode.SERVER_ERROR: "If the error persists, check the AWS Health Dashboard.",
     ErrorCode.INVALID_REQUEST: "If {setting} and `endpoint_url` are correct, upgrade the agent.",

@@ -35,7 +35,6 @@ from eip_agent.tools.status import (
     AgentUnavailableError,
     describe_problems,
     find_service_problems,
-    is_outdated,
 )
 
 # Each entry is (minimum version, level of the finding, limitation of older versions), oldest first.
@@ -102,11 +101,7 @@ def check_agent(agent_status: AgentStatus) -> Iterator[Finding]:
     not at all.
     """
     check = "Agent"
-    if is_outdated(agent_status):
-        # The process predates an upgrade, so its status has a format that the doctor cannot read.
-        yield warning(check, "the running agent is too old to report errors", RESTART_AGENT)
-        return
-    version = agent_status.get("version") or "unknown"
+    version = agent_status["version"]
     if version == __version__:
         yield ok(check, f"version {version} is running")
     else:
@@ -167,8 +162,6 @@ def check_agent_view(agent_status: AgentStatus, doctor_view: ClusterView) -> Ite
     `doctor_view` comes from the doctor's own run of `crm_mon`. The agent runs `crm_mon` as a
     different user, so Pacemaker's ACLs can hide data from the agent that the doctor can read.
     """
-    if is_outdated(agent_status):
-        return  # The status has an old format, which `check_agent` already reports.
     check = "Agent view"
     # If ACLs are the cause, `check_acls` reports that.
     remediation = f"If Pacemaker is still starting, wait. Otherwise, read the log. {READ_AGENT_LOG}"
@@ -199,7 +192,7 @@ def check_agent_view(agent_status: AgentStatus, doctor_view: ClusterView) -> Ite
 
 def check_serving(agent_status: AgentStatus) -> Iterator[Finding]:
     """Warn if the agent does not see a service running on the node that has its IP."""
-    for message in () if is_outdated(agent_status) else find_service_problems(agent_status):
+    for message in find_service_problems(agent_status):
         yield warning("Serving", message, "Run: crm_mon -1")
 
 

@@ -178,7 +178,7 @@ def _check_target_agent(config: Configuration, name: str, target_agent: str) -> 
         )
     # Check for an Elastic IP (no route tables) on a secondary private IP (index above 0).
     is_secondary = not get_route_tables(address) and address["private_ip_index"]
-    # A daemon that was not restarted after an upgrade does not report the nodes' private IPs.
+    # The agent lists the private IPs of only those nodes of which the arbiter has a report.
     if is_secondary and not (address.get("private_ips") or private_ips.PARAMETER in config.options):
         raise SetupError(
             f"Resource {name} uses a secondary private IP, which awseip needs as a parameter.\n"
