@@ -34,4 +34,4 @@ Support:
     config, log, system: Settings, logging and OS access.
 """
 
-__version__ = "0.4.0"
+__version__ = "0.5.0"
