@@ -71,7 +71,7 @@ def update_replies(context: RuleContext, keep: Keep) -> Keep | Update:
         resource_state = report.resources.get(address.resource) if report else None
         if report is None or resource_state is None or not context.is_fresh(node):
             continue
-        # A reply with the reason "" stands for no previous reply.
+        # An undecided reply stands for no previous reply.
         previous_reply = address.replies.get(instance_id, Reply(reasons.UNDECIDED))
         builder = _ReplyBuilder(context, node, report, resource_state, previous_reply)
         # R072 is the rule that detects a split-brain.
