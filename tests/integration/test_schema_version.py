@@ -122,7 +122,7 @@ def test_list_and_dashboard_show_the_error_next_to_the_other_clusters(
         frozenset({refused.id, healthy.id})
     )
     first, second = local.call_api({"action": "list"})["clusters"]
-    assert (first["cluster"], first["state"], second["state"]) == (refused.id, "down", "ok")
+    assert (first["cluster"], first["state"], second["state"]) == (refused.id, "at_risk", "ok")
     assert error in first["problems"][0]["details"]
     assert error in dashboard.render({"cluster": refused.id}, "arn")
     overview = dashboard.render({"cluster": ""}, "arn")

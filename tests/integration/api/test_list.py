@@ -75,7 +75,7 @@ def test_listing_300_clusters_takes_seven_dynamodb_calls(
     assert zones == {"n1": "eu-central-1a", "n2": "eu-central-1b"}
 
 
-def test_missing_or_malformed_cluster_is_listed_as_down_with_the_reason(
+def test_missing_or_malformed_cluster_is_listed_as_at_risk_with_the_reason(
     healthy_cluster: Cluster,
 ) -> None:
     mutations = {"b": remove_nodes, "c": corrupt_timestamp}
@@ -87,9 +87,9 @@ def test_missing_or_malformed_cluster_is_listed_as_down_with_the_reason(
         response = list_clusters(healthy_cluster)
     by_cluster = {c["cluster"]: (c["state"], format_problems(c)[:1]) for c in response["clusters"]}
     assert by_cluster == {
-        "b": ("down", [UNREADABLE.format("b") + "the stored data is malformed: KeyError: 'm'."]),
-        "c": ("down", [by_cluster["c"][1][0]]),
-        "d": ("down", [UNREADABLE.format("d") + "the cluster is not in the table."]),
+        "b": ("at_risk", [UNREADABLE.format("b") + "the stored data is malformed: KeyError: 'm'."]),
+        "c": ("at_risk", [by_cluster["c"][1][0]]),
+        "d": ("at_risk", [UNREADABLE.format("d") + "the cluster is not in the table."]),
         "a": ("ok", []),
     }
     assert by_cluster["c"][1][0].startswith(UNREADABLE.format("c") + "TypeError: ")
@@ -137,13 +137,13 @@ def test_unprocessed_keys_are_retried_a_limited_number_of_times(
     )
 
 
-def test_every_cluster_is_down_when_batch_reads_fail(
+def test_every_cluster_is_at_risk_when_batch_reads_fail(
     aws: AwsEmulator, healthy_cluster: Cluster
 ) -> None:
     with fleet(healthy_cluster, ["a", "b"]):
         aws.faults.set("error", service="dynamodb", operation="BatchGetItem")
         response = list_clusters(healthy_cluster)
-    assert [c["state"] for c in response["clusters"]] == ["down"] * 2
+    assert [c["state"] for c in response["clusters"]] == ["at_risk"] * 2
     assert response["message"].startswith(UNREADABLE.format("a") + "DynamoDB call failed")
 
 

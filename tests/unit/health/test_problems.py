@@ -407,8 +407,8 @@ def test_fleet_is_sorted_worst_first_and_planned_work_ranks_below_real_faults() 
         corrupt,
     )
     fleet = CHECKER.check_fleet(FakeFleet({record.cluster_id: record for record in records}))
-    assert [c.cluster_id[0] for c in fleet.clusters] == [*"decba"]
-    assert fleet.clusters[1].message.startswith("The state of e-odd cannot be read. Reason: Type")
+    assert [c.cluster_id[0] for c in fleet.clusters] == [*"dceba"]
+    assert fleet.clusters[2].message.startswith("The state of e-odd cannot be read. Reason: Type")
 
 
 def test_fleet_check_counts_unread_clusters_when_it_runs_out_of_time() -> None:

@@ -20,6 +20,7 @@ from eip_arbiter.health.models import (
     MAX_RUN_GAP_MS,
     SEVERITIES,
     STATE_BY_SEVERITY,
+    WARNING,
     CheckResult,
     Ec2Findings,
     Problem,
@@ -294,8 +295,8 @@ class HealthChecker:
     def check_record(self, record: ClusterRecord) -> ClusterHealth:
         """Return the health of a cluster from its record, even if the record is unusable.
 
-        A cluster that cannot be read or evaluated gets a critical problem, because its service
-        might be down.
+        A cluster that cannot be read or evaluated is at risk. It is not DOWN, because nothing is
+        known about its service.
         """
         cluster_id, reason = record.cluster_id, record.error
         try:
@@ -306,7 +307,7 @@ class HealthChecker:
         message = f"The state of {cluster_id} cannot be read."
         details = f"Reason: {sanitize(reason)}."
         command = build_command(cluster_id, {"action": "doctor"}, self.cli_options)
-        problem = Problem(cluster_id, "", "unreadable", CRITICAL, message, details, command=command)
+        problem = Problem(cluster_id, "", "unreadable", WARNING, message, details, command=command)
         return ClusterHealth(cluster_id, (problem,))
 
     def check_cluster(self, state: ClusterState, last_check: CheckResult) -> ClusterHealth:
