@@ -7,14 +7,13 @@ PIP_INSTALL := -m pip install --quiet --disable-pip-version-check --no-deps --re
 SHIPPED := layers/contract/src layers/core/src node_agent/src cli/src
 HANDLERS := $(wildcard functions/*/handler.py)
 
-# The folder decides when a test runs. The fast tests need neither root nor Pacemaker.
+# The fast tests need neither root nor Pacemaker.
 FAST_TESTS := tests/simulation tests/integration tests/unit
 SLOW_TESTS := tests/e2e tests/tools
+SLOW_TEST_TOOLS := .venv-sam/.ok .venv-e2e/.ok tests/support/iam/node_modules
 JOBS ?= 4
-# The slow tests spend more time waiting, so they need more workers to keep two cores busy.
-SLOW_JOBS ?= 5
-PYTEST := $(PY) -m pytest
-PARALLEL := --dist loadfile --no-loadscope-reorder
+# The distribution options have no effect without -n.
+PYTEST := $(PY) -m pytest --dist loadfile --no-loadscope-reorder
 HAS_TEST_PATHS := $(if $(filter --ignore --deselect,$(ARGS)),,$(filter tests/%,$(ARGS)))
 MINUTES ?= 60
 
@@ -23,7 +22,7 @@ export SAM_CLI_TELEMETRY := 0
 unexport PYTHONDONTWRITEBYTECODE
 
 # The AWS emulator and the agent use features of the Linux kernel. Stop before installing anything.
-LINUX_GOALS := $(filter demo test test-all soak lint check docs bench release,$(MAKECMDGOALS))
+LINUX_GOALS := $(filter demo test test-all soak lint docs bench release,$(MAKECMDGOALS))
 ifneq ($(LINUX_GOALS),)
 ifneq ($(shell uname -s),Linux)
 $(error "make $(LINUX_GOALS)" needs Linux. Run it in a Linux virtual machine or container. \
@@ -31,7 +30,7 @@ $(error "make $(LINUX_GOALS)" needs Linux. Run it in a Linux virtual machine or 
 endif
 endif
 
-.PHONY: help demo test test-all soak lint check docs bench build deploy remove acceptance release
+.PHONY: help demo test test-all soak lint docs bench build deploy remove acceptance release
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-12s%s\n", $$1, $$2 }' Makefile
@@ -40,14 +39,16 @@ demo: $(VENV)/.lab ## Watch failovers on this machine, without root or AWS (ARGS
 	@$(PY) -m tools.lab demo $(ARGS)
 
 test: $(VENV)/.dev ## Run the unit, integration and simulation tests (one file: ARGS=tests/...)
-	@$(PYTEST) $(if $(HAS_TEST_PATHS),,-n $(JOBS) $(PARALLEL) $(FAST_TESTS)) $(ARGS)
+	@$(PYTEST) $(if $(HAS_TEST_PATHS),,-n $(JOBS) -m "not nightly" $(FAST_TESTS)) $(ARGS)
 
-test-all: .venv-sam/.ok .venv-e2e/.ok tests/support/iam/node_modules test ## Run all tests; real clusters need root and tools/install-packages.sh
+# The scenarios in tests/cluster measure downtime, so they run alone and in one process.
+test-all: $(VENV)/.dev $(SLOW_TEST_TOOLS) ## Run all tests, which takes hours (needs root: .ci/run make test-all)
+	@$(PYTEST) $(if $(HAS_TEST_PATHS),,-n $(JOBS) $(SLOW_TESTS) $(FAST_TESTS)) $(ARGS)
 ifeq ($(HAS_TEST_PATHS),)
-	@$(PYTEST) -n $(SLOW_JOBS) $(PARALLEL) $(SLOW_TESTS) $(ARGS)
+	@$(PYTEST) tests/cluster $(ARGS)
 endif
 
-soak: $(VENV)/.dev ## Search for rare failures (MINUTES=60, ONLY=sim|cluster|production|hostile|distros)
+soak: $(VENV)/.dev $(SLOW_TEST_TOOLS) ## Run the nightly tests, then new seeds (MINUTES=60, ONLY=tests|cluster|distros|sim|faults|hostile)
 	@$(PY) -m tools.soak --minutes $(MINUTES) $(if $(ONLY),--only $(ONLY)) $(ARGS)
 
 lint: $(VENV)/.dev ## Check formatting, style, types, imports and the templates
@@ -62,14 +63,12 @@ lint: $(VENV)/.dev ## Check formatting, style, types, imports and the templates
 		examples/shared-vpc/template.yaml examples/kms-key/template.yaml \
 		examples/alerts/*.yaml
 
-check: test lint build test-all ## Run everything that CI runs
-
 docs: $(VENV)/.dev ## Regenerate the reference pages and build the site in dist/site/
 	@$(PY) -m tools.docs
 	@$(VENV)/bin/sphinx-build -q -W --keep-going -c docs . dist/site
 	@echo "Built dist/site/index.html"
 
-bench: $(VENV)/.bench ## Run the benchmarks and write docs/internals/benchmarks.md (needs root)
+bench: $(VENV)/.dev ## Run the benchmarks and write docs/internals/benchmarks.md (needs root)
 	@$(PY) -m tools.bench $(ARGS)
 
 build: .venv-sam/.ok ## Validate and build the stack with the SAM CLI, without Docker
@@ -106,10 +105,6 @@ $(VENV)/.dev: $(REQUIREMENTS)/dev.txt | $(PY)
 	@echo "Installing $< (first run only)"
 	@$(PY) $(PIP_INSTALL) $<
 	@touch $@ $(VENV)/.lab
-
-$(VENV)/.bench: $(REQUIREMENTS)/bench.txt | $(VENV)/.dev
-	@$(PY) $(PIP_INSTALL) $<
-	@touch $@
 
 # The SAM CLI and MiniStack pin other versions of boto3, so each has its own virtual environment.
 .venv-%/.ok: $(REQUIREMENTS)/%.txt

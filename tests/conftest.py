@@ -1,4 +1,4 @@
-"""pytest hooks that save CPU time and share it fairly among the parallel workers."""
+"""pytest hooks that mark nightly folders, save CPU time and share it among the workers."""
 
 from __future__ import annotations
 
@@ -16,10 +16,12 @@ from tools.lab.cluster.sandbox import set_session_priority
 from tools.lab.emulator import runtime
 
 register_profiles()
-pytest.register_assert_rewrite("tests.e2e.cluster.helpers", "tests.e2e.cluster.migration")
+pytest.register_assert_rewrite("tests.cluster.harness")
 runtime.start_process = ForkedProcess  # type: ignore[assignment]
 
 TESTS = Path(__file__).parent
+NIGHTLY_FOLDERS = ("e2e/packages",)
+"""Folders in which every test gets the marker `nightly`."""
 CPU_BOUND_FOLDERS = (
     "e2e/exhaustive",
     "e2e/packages",
@@ -35,21 +37,14 @@ def _is_in(path: Path, folders: tuple[str, ...]) -> bool:
 
 
 def _is_mostly_waiting(item: pytest.Item) -> bool:
-    return bool(item.get_closest_marker("real_cluster")) or _is_in(
-        item.path, ("integration/agent",)
-    )
-
-
-def _get_timeout_seconds(item: pytest.Item) -> float:
-    marker = item.get_closest_marker("timeout")
-    return float(marker.args[0]) if marker else 0.0
+    return _is_in(item.path, ("integration/agent",))
 
 
 def pytest_configure(config: pytest.Config) -> None:
     """Start a new process session for each worker.
 
-    Linux divides CPU time among sessions first. Each cluster daemon and each Lambda function has
-    its own session. The workers run the AWS emulator, and would be starved if they shared one.
+    Linux divides CPU time among sessions first. Each Lambda function has its own session. The
+    workers run the AWS emulator, and would be starved if they shared one.
     """
     if hasattr(config, "workerinput"):
         os.setsid()
@@ -57,13 +52,19 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Give a worker that runs the AWS emulator the same priority as the real clusters."""
+    """Give a worker a high priority while it runs a test that has real timeouts."""
     if hasattr(item.config, "workerinput"):
         # Some of the agent's unit tests run real threads with real timeouts.
         uses_threads = _is_in(item.path, ("unit/agent",))
         uses_emulator = "module_aws" in getattr(item, "fixturenames", ())
         is_cpu_bound = _is_in(item.path, CPU_BOUND_FOLDERS)
         set_session_priority(high=uses_threads or uses_emulator or not is_cpu_bound)
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Mark the tests in `NIGHTLY_FOLDERS`."""
+    if _is_in(item.path, NIGHTLY_FOLDERS):
+        item.add_marker(pytest.mark.nightly)
 
 
 def pytest_collection_finish() -> None:
@@ -85,14 +86,12 @@ def pytest_keyboard_interrupt() -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Spread the files that run real clusters or agents evenly among the other files.
+    """Spread the files that run real agents evenly among the other files.
 
     Those tests spend most of their time waiting, so other tests can use the CPUs meanwhile.
     """
     files = [list(tests) for _, tests in groupby(items, key=lambda item: item.path)]
     waiting = [file for file in files if _is_mostly_waiting(file[0])]
-    # A long timeout indicates a long test, which would prolong the run if it started late.
-    waiting.sort(key=lambda file: -_get_timeout_seconds(file[0]))
     others = [file for file in files if not _is_mostly_waiting(file[0])]
     positions = [(index / len(others), file) for index, file in enumerate(others)]
     # Start the last of them early, so that the run does not end with idle CPUs.

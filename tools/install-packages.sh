@@ -1,5 +1,5 @@
 #!/bin/sh
-# Install the missing Debian packages for tests/e2e, tests/tools and the lab. Needs root.
+# Install the missing Debian packages for the tests and the lab. Needs root.
 set -eu
 # The Makefile, and the tests that clone the checkout
 packages="git make python3-venv"
@@ -8,10 +8,12 @@ packages="$packages jq"
 # Real clusters
 packages="$packages awscli ca-certificates corosync crmsh curl iproute2 iptables libxml2-utils nftables procps"
 packages="$packages pacemaker pacemaker-cli-utils pcs resource-agents systemd util-linux"
-# The services and the fence agent of the production clusters. fence_aws needs boto3 and requests.
-packages="$packages fence-agents nginx postgresql python3-boto3 python3-requests resource-agents-paf"
+# The services and the fence agent of the real-cluster scenarios. fence_aws needs boto3 and requests.
+packages="$packages fence-agents nginx postgresql python3-boto3 python3-requests redis-server resource-agents-paf"
 # The agent's packages and the Ansible role
 packages="$packages dnf gnupg lintian man-db python3-apt rpm rpmlint"
+# The tests on other Debian releases
+packages="$packages debootstrap"
 # The dashboard's browser tests
 packages="$packages chromium chromium-driver"
 # The IAM policy evaluator, which works with any installation of Node.js
@@ -37,7 +39,7 @@ apt-get update -qq
 # shellcheck disable=SC2086 # Word splitting is intended.
 apt-get install -y -qq --no-install-recommends $missing >/dev/null
 # Keep the newly installed services from starting at the next boot.
-for service in corosync nginx pacemaker postgresql; do
+for service in corosync nginx pacemaker postgresql redis-server; do
     case "$missing " in *" $service "*) systemctl --quiet disable "$service" 2>/dev/null || : ;; esac
 done
 case "$missing " in *" pcs "*) systemctl --quiet disable pcsd pcsd-ruby 2>/dev/null || : ;; esac

@@ -15,7 +15,7 @@ concurrency:
 jobs:
   check:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 60
     container:
       image: debian:12
       # The real Pacemaker clusters run in network, mount and PID namespaces. The package tests
@@ -38,3 +38,10 @@ jobs:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
       - run: .ci/run
+      - name: Upload the logs of the failed scenarios
+        if: failure()
+        uses: actions/upload-artifact@v7
+        with:
+          name: cluster-logs
+          path: build/cluster-logs
+          if-no-files-found: ignore

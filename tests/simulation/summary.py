@@ -14,7 +14,7 @@ from tests.simulation.invariants.availability import FINAL_FAILOVER, SERVES_DURI
 from tests.simulation.invariants.service import ONE_MOVE_PER_FAULT
 from tests.simulation.shrink import get_violated_checks
 from tests.simulation.world import Result
-from tools.lab.limits import Suite, describe_usage, format_usage
+from tools.lab.limits import describe_usage, format_usage
 
 RECOVERY_TIME = "recovery is in time"
 """Counts only the runs in which a ready cluster still had an outage for the check to time."""
@@ -86,7 +86,7 @@ class Summary:
             "moves_per_fault": {str(k): v for k, v in sorted(self.moves_per_fault.items())},
             "settle_seconds": _describe_distribution(self.settle),
             "recovery_seconds": _describe_distribution(self.recovery),
-            "allowances": describe_usage(Suite.SIMULATION, self.allowances_used),
+            "allowances": describe_usage(self.allowances_used),
             "violations_by_kind": dict(self.violated_checks.most_common()),
             "violations": {str(seed): messages for seed, messages in sorted(self.failed.items())},
         }
@@ -117,7 +117,7 @@ class Summary:
             document["moves_per_fault"]
         )
         yield f"moves from a node that ran the resource: {document['moves_from_running_node']}"
-        yield from format_usage(Suite.SIMULATION, self.allowances_used)
+        yield from format_usage(self.allowances_used)
         yield "runs by violated invariant: " + _format_counts(document["violations_by_kind"])
         applied = document["runs_by_conditional_check"].items()
         yield "conditional checks: " + ", ".join(

@@ -3,17 +3,55 @@
 from __future__ import annotations
 
 import json
+import subprocess
+import sys
 from collections import Counter
+from itertools import product
 from pathlib import Path
 from typing import Any
 
 import pytest
 from eip_arbiter.aws import codec
 
+from tests import ROOT
+from tests.cluster.harness import MEASUREMENTS_PROPERTY
 from tests.support import builders
-from tools.bench import RESULTS_FILE, cluster, downtime_tables, page, scale, store, tables
+from tools.bench import RESULTS_FILE, downtime_tables, page, scale, scenarios, store
+from tools.bench.downtime_tables import CASES, SERVICES, SOLUTIONS
+from tools.bench.pytest_runner import run_test
 
 RESULTS = json.loads(RESULTS_FILE.read_text())
+# Each test ends in one of the ways in which a scenario can end.
+FAKE_SCENARIOS = f"""
+import pytest
+
+@pytest.fixture
+def record(record_property):
+    return lambda has_finished: record_property(
+        "{MEASUREMENTS_PROPERTY}",
+        dict(downtime_seconds=35.5, lost_writes=None, moves=0, has_finished=has_finished),
+    )
+
+def test_passed(record):
+    record(has_finished=True)
+
+@pytest.mark.xfail(strict=True)
+def test_expected_failure(record):
+    record(has_finished=False)
+    assert False
+
+def test_failed(record):
+    record(has_finished=False)
+    assert False
+
+def test_failed_teardown(record, request):
+    record(has_finished=True)
+    request.addfinalizer(pytest.fail)
+
+@pytest.mark.skip
+def test_skipped():
+    pass
+"""
 
 
 def test_pages_match_recorded_results() -> None:
@@ -21,17 +59,58 @@ def test_pages_match_recorded_results() -> None:
         assert path.read_text() == text, "Run: make bench ARGS=--page-only"
 
 
-def test_chart_matches_recorded_results() -> None:
-    if data := page.compute_chart_data(RESULTS):
-        assert str(data) in page.CHART_FILE.read_text(), "Run: make bench ARGS=--page-only"
-    else:
-        assert not page.CHART_FILE.exists()
+def test_every_benchmark_has_its_own_existing_scenario() -> None:
+    node_ids = [scenarios.get_node_id(*cell) for cell in product(SERVICES, CASES, SOLUTIONS)]
+    node_ids.append(scenarios.FOOTPRINT_NODE_ID)
+    files = sorted({node_id.partition("::")[0] for node_id in node_ids})
+    command = [sys.executable, "-m", "pytest", "--collect-only", "-q", *files]
+    collected = subprocess.check_output(command, cwd=ROOT, text=True).splitlines()
+    assert set(node_ids) - set(collected) == set()
+    assert len(set(node_ids)) == len(node_ids)
 
 
-@pytest.mark.parametrize(("seconds", "is_missed"), [(1.39, False), (1.41, True)])
-def test_goal_is_missed_beyond_dummy_plus_ec2_plus_margin(seconds: float, is_missed: bool) -> None:
-    runs = {"Dummy": [{"address_seconds": 0.1}], "EIP Arbiter": [{"address_seconds": seconds}]}
-    table = tables.render_comparison(tables.TABLES["planned-stop"][:1], {"planned-stop": runs})
+def test_awseip_is_measured_on_the_control() -> None:
+    assert scenarios.get_node_id("nginx", "power-loss", "awseip").endswith("[web-control]")
+    assert scenarios.get_node_id("nginx", "power-loss", "eip-arbiter").endswith("[web]")
+
+
+@pytest.mark.parametrize(
+    ("test", "run"),
+    [
+        ("test_passed", {"downtime_seconds": 35.5, "moves": 0}),
+        ("test_expected_failure", {"downtime_seconds": 35.5, "moves": 0, "failed_over": "no"}),
+        ("test_failed", None),
+        ("test_failed_teardown", None),
+        ("test_skipped", None),
+    ],
+)
+def test_pytest_report_is_converted_to_a_run(tmp_path: Path, test: str, run: object) -> None:
+    file = tmp_path / "test_fake_scenarios.py"
+    file.write_text(FAKE_SCENARIOS)
+    assert scenarios.convert_to_run(run_test(f"{file}::{test}")) == run
+
+
+def test_results_are_saved_after_each_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    file = tmp_path / "results.json"
+    file.write_text("{}")
+    properties = [{MEASUREMENTS_PROPERTY: {"downtime_seconds": 3, "has_finished": True}}, {}]
+
+    def run_until_interrupted(_node_id: str) -> object:
+        if not properties:
+            raise KeyboardInterrupt
+        return properties.pop(0)
+
+    monkeypatch.setattr(scenarios, "run_test", run_until_interrupted)
+    with pytest.raises(KeyboardInterrupt):
+        scenarios.measure_downtime(file, "nginx", "switchover", "awseip", 3)
+    assert store.load(file)["nginx"]["data"] == {"switchover": {"awseip": [*build_runs(3), None]}}
+
+
+@pytest.mark.parametrize(("resident_mb", "is_missed"), [(32, False), (32.1, True)])
+def test_memory_goal_is_missed_if_one_node_exceeds_it(resident_mb: float, is_missed: bool) -> None:
+    figures = dict.fromkeys(RESULTS["agent"]["data"]["active"], 0.5)
+    data = {"active": figures, "standby": figures | {"resident_mb": resident_mb}}
+    table = page.render_result("agent", {"agent": {"date": "", "machine": "", "data": data}})
     assert ("missed" in table) == is_missed
 
 
@@ -75,6 +154,14 @@ def test_downtime_details_show_runs_ranges_and_lost_writes() -> None:
     ]
 
 
+@pytest.mark.parametrize("is_earlier", [False, True])
+def test_page_marks_a_case_until_both_solutions_are_measured_again(is_earlier: bool) -> None:
+    awseip = build_runs(10, is_from_earlier_runner=is_earlier)
+    files = page.render_files(build_results({"awseip": awseip, "EIP Arbiter": build_runs(7)}))
+    assert ("|Power loss (0.4.0): downtime|" in files[page.PAGE_FILE]) == is_earlier
+    assert ("Those runs differed" in files[page.PAGE_FILE]) == is_earlier
+
+
 def test_case_is_not_published_until_both_solutions_have_run_it() -> None:
     assert page.render_files(build_results({"awseip": build_runs(10)})) == page.render_files({})
 
@@ -87,13 +174,6 @@ def test_saving_a_case_replaces_only_its_own_runs(tmp_path: Path) -> None:
     results = store.load(file)
     assert results["scale"] == "kept"
     assert results["nginx"]["data"] == data | {"partition": {"awseip": [4], "EIP Arbiter": [2]}}
-
-
-def test_pauses_are_counted_from_last_node_loss_to_next_transition() -> None:
-    lost, transition = "Node n1 state is now lost", "S_POLICY_ENGINE -> S_TRANSITION_ENGINE"
-    events = {10.0: lost, 10.1: transition, 20.9: lost, 22.2: transition, 25.0: transition}
-    log = "".join(f"12:00:{at} n2 pacemaker-controld: {text}\n" for at, text in events.items())
-    assert cluster.count_scheduling_pauses(log) == 1
 
 
 def test_reconciler_makes_no_more_calls_than_recorded() -> None:

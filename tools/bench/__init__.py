@@ -5,5 +5,3 @@ from tests import ROOT
 
 RESULTS_FILE = ROOT / "tools/bench/results.json"
 """The latest result of each benchmark: its `date`, `machine` and `data`."""
-EC2_SECONDS = 1.0
-"""The duration of every emulated EC2 call that moves or releases an IP."""

@@ -7,65 +7,42 @@ and the packages that tools/install-packages.sh installs. Use an otherwise idle 
 from __future__ import annotations
 
 import argparse
-import json
 import shutil
 import subprocess
 import sys
 import tempfile
 import time
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from tests import ROOT
-from tools.bench import RESULTS_FILE, cluster, cold_start, downtime, page, plot, scale, store
+from tests.cluster.harness.variants import find_missing_packages
+from tools.bench import RESULTS_FILE, cold_start, page, scale, scenarios, store
 from tools.bench.downtime_tables import CASES, SERVICES, SOLUTIONS
-from tools.bench.tables import Samples
 from tools.lab.cluster import sandbox
 
-_CLUSTER_BENCHMARKS = (*SERVICES, *cluster.BENCHMARKS)
+_CLUSTER_BENCHMARKS = (*SERVICES, "agent")
 BENCHMARKS = ("cold-start", "scale", *_CLUSTER_BENCHMARKS)
-_DEFAULT_RUNS = 9
-_STAGGER_SECONDS = 8
-"""The time between the starts of concurrent jobs. Booting a cluster keeps a core busy."""
-
-
-def run_benchmark(name: str, runs: int) -> Any:
-    """Run one benchmark and return its data."""
-    if name == "cold-start":
-        return cold_start.measure_cold_start(runs)
-    if name == "scale":
-        return scale.measure_scale()
-    jobs = range(len(cluster.BENCHMARKS[name]))
-    is_concurrent = name in cluster.CONCURRENT_BENCHMARKS
-
-    def run_job(job: int) -> Any:
-        time.sleep(job * _STAGGER_SECONDS if is_concurrent else 0)
-        # A process enters the lab's sandbox by restarting itself, so clusters need a subprocess.
-        with tempfile.TemporaryDirectory(prefix="eip-arbiter-bench-") as folder:
-            output = Path(folder) / "samples.json"
-            options = [name, str(job), f"--runs={runs}", f"--json={output}"]
-            subprocess.run([sys.executable, "-m", cluster.__name__, *options], cwd=ROOT, check=True)
-            return json.loads(output.read_text())
-
-    samples: Samples = {}
-    with ThreadPoolExecutor(len(jobs) if is_concurrent else 1) as pool:
-        for job_samples in pool.map(run_job, jobs):
-            for scenario, runs_by_solution in job_samples.items():
-                samples.setdefault(scenario, {}).update(runs_by_solution)
-    return samples
+_COLD_START_RUNS = 9
 
 
 def run_and_save(name: str, args: argparse.Namespace, file: Path) -> bool:
     """Run one benchmark, update a results file, and return True if every run succeeded."""
     if name in SERVICES:
-        options = [f"--results={file}", "--cases", *args.cases]
-        options += [f"--runs={args.runs}"] if args.runs else []
-        command = [sys.executable, "-m", downtime.__name__, name]
-        codes = [subprocess.call([*command, each, *options], cwd=ROOT) for each in args.solutions]
-        return not any(codes)
+        successes = [
+            scenarios.measure_downtime(
+                file, name, case, solution, CASES[case].count_runs(args.runs)
+            )
+            for case in args.cases
+            for solution in args.solutions
+        ]
+        return all(successes)
+    if name == "agent":
+        return scenarios.measure_footprint(file)
     try:
-        store.save(file, name, run_benchmark(name, args.runs or _DEFAULT_RUNS))
+        if name == "cold-start":
+            store.save(file, name, cold_start.measure_cold_start(args.runs or _COLD_START_RUNS))
+        else:
+            store.save(file, name, scale.measure_scale())
     except subprocess.CalledProcessError as error:
         print(error, file=sys.stderr)
         return False
@@ -73,10 +50,9 @@ def run_and_save(name: str, args: argparse.Namespace, file: Path) -> bool:
 
 
 def publish(results: dict[str, Any]) -> None:
-    """Write the pages and the chart that show the results."""
+    """Write the pages that show the results."""
     for path, text in page.render_files(results).items():
         path.write_text(text)
-    plot.draw_failover_times(results)
 
 
 def _parse_arguments() -> argparse.Namespace:
@@ -88,7 +64,7 @@ def _parse_arguments() -> argparse.Namespace:
     for option, choices in (("cases", list(CASES)), ("solutions", list(SOLUTIONS))):
         text = f"for {services}, run these {option} and keep the other results"
         parser.add_argument(f"--{option}", nargs="+", choices=choices, default=choices, help=text)
-    text = f"repetitions (default: {_DEFAULT_RUNS}; for {services}, it depends on the case)"
+    text = f"repetitions of cold-start (default: {_COLD_START_RUNS}) and of the cases of {services}"
     parser.add_argument("--runs", type=int, help=text)
     parser.add_argument("--no-save", action="store_true", help="only print the results")
     parser.add_argument("--page-only", action="store_true", help="only regenerate the page")
@@ -97,8 +73,9 @@ def _parse_arguments() -> argparse.Namespace:
 
 def _run_selected(args: argparse.Namespace, file: Path) -> None:
     failed = []
+    missing = [*sandbox.find_missing_requirements(), *find_missing_packages()]
     for number, name in enumerate(args.only, 1):
-        if name in _CLUSTER_BENCHMARKS and (missing := sandbox.find_missing_requirements()):
+        if name in _CLUSTER_BENCHMARKS and missing:
             print(f"Skipping {name}. Missing: {'; '.join(missing)}")
             continue
         print(f"Running {name} ({number} of {len(args.only)})", flush=True)

@@ -12,15 +12,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from tools.bench.tables import ARBITER, render_table, summarize
+from tools.bench.tables import ARBITER, EARLIER_RUNNER_KEY, render_table, summarize
 
 Runs = Sequence[Mapping[str, Any] | None]
 """The measurements of each run, or None for a run that failed."""
 
 SERVICES = {"nginx": "nginx", "postgres": "PostgreSQL"}
 SOLUTIONS = {"awseip": "awseip", "eip-arbiter": ARBITER}
-START_WAIT_SECONDS = 30.0
-"""How long an AWS outage continues after the IP's start begins: the start timeout of `awseip`."""
 TIE_SECONDS = 1.0
 """Pacemaker's own reaction varies by a second, so a difference up to this decides nothing."""
 
@@ -70,13 +68,24 @@ def render_details(results: Mapping[str, Any], service: str) -> str:
     rows = []
     for label, pair in _list_cases(results, service):
         count = ", ".join(dict.fromkeys(str(len(runs)) for runs in pair))
-        rows.append([f"{label}: downtime", count, *map(_format_range, pair), _name_winner(*pair)])
+        event = f"{label} (0.4.0)" if any(map(_is_from_earlier_runner, pair)) else label
+        rows.append([f"{event}: downtime", count, *map(_format_range, pair), _name_winner(*pair)])
         lost = [_list_values(runs, "lost_writes") for runs in pair]
         if any(lost):
             cells = [summarize(values) if values else "-" for values in lost]
-            rows.append([f"{label}: lost writes", count, *cells, "-"])
+            rows.append([f"{event}: lost writes", count, *cells, "-"])
     header = ["Measurement", "Runs", "awseip", ARBITER, "Less downtime"]
     return render_table(header, rows) if rows else ""
+
+
+def has_earlier_runs(results: Mapping[str, Any]) -> bool:
+    """Return True if a table shows a run of version 0.4.0."""
+    pairs = (pair for service in SERVICES for _, pair in _list_cases(results, service))
+    return any(_is_from_earlier_runner(runs) for pair in pairs for runs in pair)
+
+
+def _is_from_earlier_runner(runs: Runs) -> bool:
+    return any(_list_values(runs, EARLIER_RUNNER_KEY))
 
 
 def _list_cases(results: Mapping[str, Any], service: str) -> list[tuple[str, list[Runs]]]:
@@ -118,7 +127,7 @@ def _format_range(runs: Runs) -> str:
     if failures := _describe_failures(runs):
         return failures
     text = summarize(_list_values(runs, "downtime_seconds"))
-    return text if _has_failed_over(runs) else f"{text} (**no failover** until AWS recovered)"
+    return text if _has_failed_over(runs) else f"{text} (**no failover** during the outage)"
 
 
 def _name_winner(awseip: Runs, arbiter: Runs) -> str:

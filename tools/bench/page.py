@@ -9,27 +9,21 @@ from pathlib import Path
 from typing import Any
 
 from tests import ROOT
-from tools.bench import EC2_SECONDS, downtime_tables
-from tools.bench.downtime_tables import SERVICES, START_WAIT_SECONDS, TIE_SECONDS
-from tools.bench.tables import (
-    ARBITER,
-    TABLES,
-    Samples,
-    collect_samples,
-    compute_median,
-    render_comparison,
-    render_table,
-)
+from tests.cluster.harness.variants import EC2_SECONDS
+from tools.bench import downtime_tables
+from tools.bench.downtime_tables import SERVICES, TIE_SECONDS
+from tools.bench.tables import EARLIER_RUNNER_KEY, render_table
 from tools.lab.emulator.assumptions import PUBLISHED
 
 PAGE_FILE = ROOT / "docs/internals/benchmarks.md"
-CHART_FILE = ROOT / "docs/images/failover-times.svg"
-_CHART_TITLES = {
-    "planned-stop": "Planned stop",
-    "power-loss": "Power loss, Corosync token of 3000 ms",
-    "power-loss/token-1000": "Power loss, Corosync token of 1000 ms",
-}
-_CHART_LINK = "![Failover times of Dummy, awseip and EIP Arbiter](../images/failover-times.svg)"
+# The key, the label and the goal of each row of the agent's table.
+_FOOTPRINT_ROWS = (
+    ("resident_mb", "Resident memory (MB)", 32),
+    ("own_cpu_percent", "Idle CPU: agent alone (%)", None),
+    ("cpu_percent", "Idle CPU: agent and its commands (%)", None),
+    ("monitor_cpu_percent", "Idle CPU: resource agent's monitor (%)", None),
+    ("total_cpu_percent", "Idle CPU: total (%)", 1),
+)
 _GENERATED_BLOCK = re.compile(r"(?<=<!--bench-->\n).*(?=<!--/bench-->)", re.DOTALL)
 
 _TEMPLATE = """\
@@ -42,86 +36,15 @@ The benchmarks use real two-node Pacemaker clusters and
 traffic.** Use them to compare solutions, and see [Recovery time](../how-it-works.md#recovery-time)
 for the downtime to plan for.
 
-Values are in seconds unless stated otherwise. Cells show the median and, if the samples differ, the
-range. `Dummy` is a resource agent that does nothing, so it shows the time that Pacemaker and
-Corosync need by themselves. The goals apply to EIP Arbiter.
-
-Every EC2 call that associates an IP, disassociates it or changes a route takes {ec2_seconds:g} s,
-for every solution. Unless stated otherwise, only one cluster runs at a time, and Corosync has its
-default token timeout of 3000 ms. The other resource agents use Debian's AWS CLI and Pacemaker's
-default `migration-threshold`, and the benchmark clears their failures between runs.
-
 {downtime}
-
-## Elastic IP
-
-The clusters in this and the following sections have no service, no client and no fencing, and
-`awseip` has its default settings.
-
-{chart}
-
-**IP moved** and **started** count from the fault. The start is detected by polling `crm_mon`, which
-adds up to 0.2 s. The goal is Dummy's median, plus the EC2 call, plus 0.3 s. Runs follow each other
-closely, so the Lambda functions are usually warm.
-
-### Planned stop
-
-Pacemaker and then Corosync shut down on the active node.
-
-{planned-stop}
-
-### Power loss
-
-All of the active node's processes and links end. Two sources of variation exceed the goal's margin,
-so the benchmark controls them in the same way for all solutions:
-
-- An idle Corosync passes its token every 0.56 s, and the timeout counts from the last pass. The
-  benchmark watches the packets, and cuts the power at evenly spread points of that interval.
-- Pacemaker usually pauses once for 1 s before it schedules the takeover. If its log shows no pause
-  or several, the run is repeated, up to four times. **All attempts** includes the replaced runs.
-
-{power-loss}
-
-With a token of 1000 ms, the arbiter's 3 s wait for the active node dominates, so there is no goal
-and no run is repeated. That wait starts when a link fails, which Corosync detects later on a new
-link. EIP Arbiter's runs therefore start when the links are 15 s old.
-
-{short-token}
-
-### Operator failover
-
-The time counts from the API call on an idle cluster. Requests arrive at evenly
-spread points between two status polls of the target's agent. The goal is a planned stop's median
-plus 1.5 s.
-
-{operator}
-
-## Overlay IP
-
-`aws-vpc-move-ip` changes the three route tables one at a time, and EIP Arbiter changes them in
-parallel. The IP counts as moved when the last route has changed. The goal is Dummy's median, plus
-one EC2 call, plus 1 s.
-
-{overlay-ip}
-
-## AWS faults
-
-These runs show whether a solution recovers. Their clusters share the machine, so the times are
-approximate. The [production suite](testing.md#production-clusters) compares the solutions in more
-situations, such as an outage of all AWS APIs while the nodes stay healthy.
-
-{elastic-ip-faults}
-
-{overlay-ip-faults}
 
 ## Agent
 
-CPU use is a percentage of one core, averaged over four idle minutes on each node. Pacemaker's
-alert and the 10 s monitor interval are those that `eip-agent setup` configures.
+This benchmark runs the scenario in `tests/cluster/test_footprint.py` once. CPU use is a percentage
+of one core, averaged over four idle minutes on each node. Pacemaker's alert and the 10 s monitor
+interval are those that `eip-agent setup` configures.
 
 {agent}
-
-{idle_comparison}
 
 ## Cold start
 
@@ -142,13 +65,19 @@ dry-run calls of one check. For prices, see [Alternatives and cost](../alternati
 _DOWNTIME_TEMPLATE = """\
 ## Downtime as a client sees it
 
-These benchmarks use the [production clusters](testing.md#production-clusters) with an Elastic IP.
+These benchmarks repeat the [test scenarios](testing.md) in `tests/cluster` with an Elastic IP.
+Each run gets a new cluster, and only one cluster runs at a time. Every EC2 call that associates or
+disassociates an IP takes {ec2_seconds:g} s. A run fails if its test fails, which includes a run in
+which EIP Arbiter unexpectedly exceeds the scenario's limits.
+
 A client sends ten requests per second, and reconnects after a failure or if the server does not
 acknowledge a packet within 2 s. **Downtime** is the total length of the gaps in which its requests
 failed. Medians that differ by at most {tie_seconds:g} s count as about equal. A result from a
-single run is only an indication.
+single run is only an indication. Times are in seconds, and cells show the median and, if the runs
+differ, the range.
 
-- **nginx** starts after the IP, in one group. The cluster has no fencing.
+- **nginx** starts after the IP, in one group. The cluster has no fencing, and Corosync has its
+  default token timeout of 3000 ms.
 - **PostgreSQL** replicates asynchronously, and each request commits a row. A **lost write** is an
   acknowledged row that the final primary lacks. The token timeout is 5000 ms, and
   `migration-threshold` is 5. Pacemaker waits 10 s before it fences a primary, and an emulated
@@ -161,76 +90,54 @@ CLI twice for a start and three times for a stop, so its times depend on the spe
 
 |Event|Steps|
 |---|---|
-|Switchover|An operator requests a switchover. With `awseip`, that is `crm_resource --move`.|
-|Power loss|The active node loses power. In the runs for version 0.4.0, the lab removed its \
-replication link just before its link to the client, so either solution could \
-lose a write by chance.|
+|Switchover|An operator requests a switchover. With `awseip`, that is `crm_resource --ban` for \
+the active node.|
+|Power loss|The active node loses power. After the failover, it boots and rejoins, and the \
+measurement continues for 20 s.|
 |Partition and merge|The nodes lose contact, but both reach AWS and the client. Without fencing, \
 they merge 25 s after the standby node tries to take the IP. With fencing, the fenced node is \
-started again. The measurement continues for 20 s, and until the cluster is \
-ready for a switchover.|
+started again after 25 s. The measurement continues for 20 s after both nodes are online.|
 |Partition, then power loss|The node that was active before the partition loses power. Without \
 fencing, that happens as soon as the standby node's start of the IP has ended: `awseip` has \
 already taken the IP, while the arbiter has refused it. With fencing, it happens after 5 s, and \
 the writes of that time are not replicated. After the replica is fenced, neither solution would \
 have a node to fail over to.|
 |Power loss while Lambda or DynamoDB is down|The AWS service fails when the active node loses \
-power. It recovers after the failover, or {start_wait_seconds:g} s after the standby node tries \
-to take the IP. EC2 keeps working, and nobody \
+power. The outage lasts until the failover, or until the downtime exceeds the scenario's limit, \
+which counts as **no failover**. EC2 keeps working, and no operator \
 [fails over manually](../runbook.md#arbiter-unreachable). Without a failover, the downtime grows \
 with the outage.|
 
+{earlier_runs}
+
 {tables}
+"""
+
+_EARLIER_RUNS = """\
+**Rows marked "(0.4.0)" have figures that were measured with version 0.4.0 on 2026-12-30, before the
+benchmarks used these scenarios.** Those runs differed mainly as follows:
+
+- Several runs shared one cluster, and lost writes did not fail a run.
+- The switchover with `awseip` used `crm_resource --move`.
+- The measurement of a power loss ended before the node rejoined. The lab removed the node's
+  replication link just before its link to the client, so either solution could lose a write
+  by chance.
+- After a partition, the fenced node was started again immediately.
+- Without a failover, an AWS outage ended 30 s after the standby node tried to take the IP. The
+  downtime includes the failover that followed.
 """
 
 
 def render_files(results: Mapping[str, Any]) -> dict[Path, str]:
     """Return the text of every page that shows results. Missing results are omitted."""
-    samples = collect_samples(results)
     sections = defaultdict(str, {name: render_result(name, results) for name in results})
-    sections["idle_comparison"] = _compare_idle_cpu(samples)
     sections["downtime"] = _render_downtime_section(results)
-    chart = _CHART_LINK if compute_chart_data(results) else ""
-    text = _TEMPLATE.format_map(sections | {"chart": chart, "ec2_seconds": EC2_SECONDS})
-    files = {PAGE_FILE: re.sub(r"\n{3,}", "\n\n", text)}
-    for path, block in (
-        (ROOT / "README.md", _render_downtime(results, "docs/") or _render_summary(samples)),
-        (ROOT / "docs/how-it-works.md", _render_downtime(results, "")),
-        (ROOT / "docs/alternatives-and-cost.md", _render_alternatives(samples)),
-    ):
+    files = {PAGE_FILE: re.sub(r"\n{3,}", "\n\n", _TEMPLATE.format_map(sections))}
+    for path, docs_path in ((ROOT / "README.md", "docs/"), (ROOT / "docs/how-it-works.md", "")):
+        block = _render_downtime(results, docs_path)
         before, after = _GENERATED_BLOCK.split(path.read_text())
         files[path] = f"{before}\n{block}\n\n{after}" if block else before + after
     return files
-
-
-def compute_chart_data(results: Mapping[str, Any]) -> dict[str, dict[str, list[float]]]:
-    """Return the median seconds until the move and until the start, by panel title and solution."""
-    samples = collect_samples(results)
-    return {
-        title: {
-            solution: [
-                compute_median(samples, scenario, solution, measurement)
-                for measurement in ("address_seconds", "started_seconds")
-            ]
-            for solution in samples[scenario]
-        }
-        for scenario, title in _CHART_TITLES.items()
-        if scenario in samples
-    }
-
-
-def _compare_idle_cpu(samples: Samples) -> str:
-    """Compare the active node's idle CPU use with that of `awseip` at the same monitor interval."""
-    if not {"idle/active", "monitor"} <= samples.keys():
-        return ""
-    interval_seconds, goal = 10, 0.25
-    peer = 100 * compute_median(samples, "monitor", "awseip", "cpu_seconds") / interval_seconds
-    ratio = compute_median(samples, "idle/active", ARBITER, "total_cpu_percent") / peer
-    return (
-        f"With a monitor every {interval_seconds} s, `awseip` would use {peer:.2g} % of a core. "
-        f"The total on the active node\nis {ratio:.2f} times that, and the goal is less than {goal}"
-        f"{'' if ratio < goal else ' (**missed**)'}."
-    )
 
 
 def _render_downtime_section(results: Mapping[str, Any]) -> str:
@@ -244,7 +151,8 @@ def _render_downtime_section(results: Mapping[str, Any]) -> str:
     return _DOWNTIME_TEMPLATE.format(
         tables="\n\n".join(tables),
         tie_seconds=TIE_SECONDS,
-        start_wait_seconds=START_WAIT_SECONDS,
+        ec2_seconds=EC2_SECONDS,
+        earlier_runs=_EARLIER_RUNS if downtime_tables.has_earlier_runs(results) else "",
         stop_seconds=PUBLISHED.power_off_seconds + PUBLISHED.stopped_seconds,
     )
 
@@ -252,6 +160,8 @@ def _render_downtime_section(results: Mapping[str, Any]) -> str:
 def _render_downtime(results: Mapping[str, Any], docs_path: str) -> str:
     """Return the downtime table for a page from which `docs_path` leads to the docs folder."""
     table = downtime_tables.render_summary(results)
+    has_earlier_runs = downtime_tables.has_earlier_runs(results)
+    note = "\nIt also marks the figures that date from version 0.4.0." if has_earlier_runs else ""
     return table and (
         "This table shows the median downtime that a client saw on real Pacemaker clusters with"
         " **emulated AWS**.\nIt excludes the time that AWS needs to redirect traffic."
@@ -259,36 +169,8 @@ def _render_downtime(results: Mapping[str, Any], docs_path: str) -> str:
         " any power loss can lose acknowledged writes with either solution.\nThe table shows the"
         " most writes that one run lost.\n"
         f"[Benchmarks]({docs_path}internals/benchmarks.md#downtime-as-a-client-sees-it) describes"
-        f" the events and gives the number of runs.\n\n{table}"
+        f" the events and gives the number of runs.{note}\n\n{table}"
     )
-
-
-def _render_summary(samples: Samples) -> str:
-    solutions = {"Dummy": "Pacemaker alone (no IP)", "awseip": "`awseip`", ARBITER: ARBITER}
-    rows = [
-        [label, *(f"{compute_median(samples, scenario, name):.1f} s" for name in solutions)]
-        for scenario, label in (("planned-stop", "Planned stop"), ("power-loss", "Power loss"))
-        if scenario in samples
-    ]
-    introduction = (
-        "These [benchmarks](docs/internals/benchmarks.md) show the median time until the IP moves"
-        f" on **emulated AWS**, where an EC2 change takes {EC2_SECONDS:g} s.\n"
-        "They exclude the time that AWS needs to redirect traffic."
-    )
-    return f"{introduction}\n\n{render_table(['Event', *solutions.values()], rows)}" if rows else ""
-
-
-def _render_alternatives(samples: Samples) -> str:
-    solutions = ("awseip", ARBITER)
-    rows = [
-        [label, *(f"{round(compute_median(samples, key, name, value), 1):g}" for name in solutions)]
-        for label, key, value in (
-            ("Power loss: seconds until the IP moves", "power-loss", "address_seconds"),
-            ("Planned stop: seconds until the IP moves", "planned-stop", "address_seconds"),
-        )
-        if key in samples
-    ]
-    return render_table(["Scenario", "`awseip`", ARBITER], rows) if rows else ""
 
 
 def render_result(name: str, results: Mapping[str, Any]) -> str:
@@ -303,8 +185,25 @@ def render_result(name: str, results: Mapping[str, Any]) -> str:
     elif name in SERVICES:
         table = downtime_tables.render_details(results, name)
     else:
-        table = render_comparison(TABLES[name], collect_samples(results))
+        table = _render_footprint(result["data"])
     return table and f"Measured on {result['date']} ({result['machine']}).\n\n{table}"
+
+
+def _render_footprint(data: Mapping[str, Any]) -> str:
+    rows = []
+    for key, label, limit in _FOOTPRINT_ROWS:
+        values = [data[role][key] for role in ("active", "standby")]
+        goal = f"at most {limit}" if limit else "-"
+        if limit and max(values) > limit:
+            goal += " (**missed**)"
+        rows.append([label, *(f"{value:.3g}" for value in values), goal])
+    table = render_table(["Measurement", "Active node", "Standby node", "Goal"], rows)
+    if EARLIER_RUNNER_KEY not in data:
+        return table
+    return (
+        f"{table}\n\nThese figures were measured with version 0.4.0, before the benchmark used"
+        " this scenario.\nThat cluster had no service and no client."
+    )
 
 
 def _render_cold_start(function_ms: float, baseline_ms: float) -> str:

@@ -1,7 +1,7 @@
 """A complete local deployment: the stack in the AWS emulator, and a cluster that runs the agents.
 
-`simulated_deployment` simulates Pacemaker and needs no root. `tools.lab.environment` provides the
-same with a real Pacemaker. Both run the real template, functions, agent and resource agent.
+`simulated_deployment` simulates Pacemaker and needs no root. It runs the real template, functions,
+agent and resource agent. `tools.lab.environment` starts a real Pacemaker instead.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from tools.lab.cluster import page
 from tools.lab.cluster.protocol import AwsBlockMode, Cluster, ClusterError
 from tools.lab.emulator.cloud import AwsEmulator
-from tools.lab.emulator.connectivity import LAYOUTS, Layout
+from tools.lab.emulator.connectivity import LAYOUTS
 from tools.lab.emulator.faults import Fault, Mode
 from tools.lab.emulator.world import World
+from tools.lab.simulated import page
 from tools.lab.simulated.cluster import SimulatedCluster
 
 ROOT = Path(__file__).parents[2]
@@ -40,7 +40,7 @@ RESOURCE_AGENT = ROOT / "node_agent" / "ocf" / "eip"
 
 @dataclass(frozen=True)
 class Deployment:
-    """A running deployment, with the same interface for real and simulated clusters.
+    """A running deployment with a simulated cluster.
 
     Attributes:
         aws: The AWS emulator.
@@ -48,9 +48,7 @@ class Deployment:
         cluster: The nodes.
         state_file: Returns the file that exists on a node while the resource runs there.
         agent_log: Returns the log file of a node's agent.
-        run_monitor: Runs the resource agent's monitor action on a node and returns the exit code.
         fetch_page: Requests a node's web page and returns the name of the node that responds.
-        link_settle_seconds: How long the Corosync links must be up before a fault is timed.
     """
 
     aws: AwsEmulator
@@ -58,9 +56,7 @@ class Deployment:
     cluster: Cluster
     state_file: Callable[[str], Path]
     agent_log: Callable[[str], Path]
-    run_monitor: Callable[[str], int]
     fetch_page: Callable[[str], str | None]
-    link_settle_seconds: float
 
     def running_since(self, node: str) -> float | None:
         """Return the Unix time when the resource started on a node, or None if it is stopped."""
@@ -145,37 +141,20 @@ def make_aws_blocker(aws: AwsEmulator) -> Callable[[str, AwsBlockMode | None], N
 
 
 @contextlib.contextmanager
-def simulated_deployment(
-    folder: Path,
-    *,
-    token_ms: int = 1000,
-    aws_port: int = 0,
-    layout: Layout = LAYOUTS["dual-stack"],
-    overlay: bool = False,
-) -> Iterator[Deployment]:
-    """Start a deployment with a simulated two-node cluster on the loopback interface.
-
-    If `overlay` is true, the resource manages an overlay IP instead of an Elastic IP.
-    """
-    nodes, work_dir = ["n1", "n2"], folder / "aws"
-    parameters = {"EnableOverlayIps": "true"} if overlay else {}
-    template = ROOT / "template.yaml"
-    with AwsEmulator(template, work_dir=work_dir, port=aws_port, parameters=parameters) as aws:
+def simulated_deployment(folder: Path, *, aws_port: int = 0) -> Iterator[Deployment]:
+    """Start a deployment with a simulated two-node cluster on the loopback interface."""
+    nodes = ["n1", "n2"]
+    with AwsEmulator(ROOT / "template.yaml", work_dir=folder / "aws", port=aws_port) as aws:
         world = World(
             aws,
             folder / "metadata",
             cluster_id=CLUSTER_ID,
             node_names=nodes,
-            resources=() if overlay else ("eip",),
-            overlays={"eip": OVERLAY_IP} if overlay else None,
-            layout=layout,
-        )
-        block_aws = make_aws_blocker(aws)
-        world.subscribe_to_connectivity(
-            lambda node, is_online: block_aws(node, None if is_online else "blackhole")
+            resources=("eip",),
+            layout=LAYOUTS["dual-stack"],
         )
         pages = {node: find_free_port() for node in nodes}
-        cluster = build_simulated_cluster(folder, aws, world, pages, token_ms=token_ms)
+        cluster = build_simulated_cluster(folder, aws, world, pages)
         with contextlib.ExitStack() as stack:
             stack.callback(cluster.tear_down)
             cluster.boot_all()
@@ -185,9 +164,7 @@ def simulated_deployment(
                 cluster=cluster,
                 state_file=lambda node: cluster.node(node).folder / "run" / "eip-arbiter-eip.state",
                 agent_log=lambda node: cluster.node(node).folder / "eip-agent.log",
-                run_monitor=lambda node: cluster.run_resource_agent(node, "monitor"),
                 fetch_page=lambda node: page.fetch("127.0.0.1", pages[node]),
-                link_settle_seconds=0.0,
             )
 
 

@@ -1,9 +1,9 @@
-"""Test the agent's package and a lab suite on several Debian releases. Requires root.
+"""Test the agent's package and real clusters on several Debian releases. Requires root.
 
 debootstrap installs each release, with its own version of Pacemaker, in a cached directory.
 Commands run there in separate mount, process and network namespaces. The package is also tested
-under the release's systemd. The lab suite does not use systemd, but starts the agent like its unit
-does. The suite's output is written to srv/suite.log in the release's directory.
+under the release's systemd. The scenarios in tests/cluster do not use systemd, but start the agent
+like its unit does. pytest's output is written to srv/pytest.log in the release's directory.
 """
 
 from __future__ import annotations
@@ -20,17 +20,17 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from tests.cluster.harness.variants import FILE_BY_PACKAGE
 from tools.lab.cluster import sandbox
 from tools.lab.deployment import ROOT
-from tools.lab.production.variants import FILE_BY_PACKAGE
 from tools.lab.systemd_container import ContainerError, SystemdContainer, build_install_script
 
 RELEASES = ("bookworm", "trixie", "sid")
 FOLDER = Path("/var/cache/eip-arbiter-distributions")  # Several hundred MB, reused between runs.
 PROJECT = "srv/project"
-SUITE_LOG = "srv/suite.log"
+PYTEST_LOG = "srv/pytest.log"
 PACKAGES = "ca-certificates,make,python3,python3-venv,iputils-ping,procps,systemd"
-_SUITE_TIMEOUT_SECONDS = 3 * 3600  # The complete production suite is the longest.
+_PYTEST_TIMEOUT_SECONDS = 12 * 3600  # pytest has a timeout for each test.
 _NAMESPACES = ("unshare", "--net", "--mount", "--pid", "--fork", "--kill-child")
 _CHROOT_SCRIPT = """
 set -e
@@ -145,12 +145,9 @@ def _run(
 
 
 def check_release(
-    release: Release, old: Path, new: Path, suite: Sequence[str]
+    release: Release, old: Path, new: Path, pytest_options: Sequence[str]
 ) -> Iterator[tuple[str, str]]:
-    """Test the package and run a lab suite. Yield each step's name and result.
-
-    `suite` holds the arguments of `python -m tools.lab run`, starting with the suite's name.
-    """
+    """Test the package and run tests/cluster. Yield each step's name and result."""
     for package in (old, new):
         shutil.copy(package, release.root / "srv")
     steps = {
@@ -168,10 +165,14 @@ def check_release(
     yield "purge removes all files", "passed" if not remaining else f"FAILED: {remaining}"
     yield from check_with_systemd(release, old, new)
     release.run(["make", "-C", f"/{PROJECT}", ".venv/.dev"], seconds=900, network=True)
-    script = f'cd /{PROJECT} && exec .venv/bin/python -m tools.lab run "$@" > /{SUITE_LOG} 2>&1'
-    result = release.run(["sh", "-c", script, "sh", *suite], seconds=_SUITE_TIMEOUT_SECONDS)
-    outcome = "passed" if result.returncode == 0 else f"FAILED: see {release.root / SUITE_LOG}"
-    yield f"{suite[0]} suite", outcome
+    # With CI=true, a missing package fails the tests instead of skipping them.
+    pytest = "env CI=true .venv/bin/python -m pytest tests/cluster"
+    script = f'cd /{PROJECT} && exec {pytest} "$@" > /{PYTEST_LOG} 2>&1'
+    result = release.run(
+        ["sh", "-c", script, "sh", *pytest_options], seconds=_PYTEST_TIMEOUT_SECONDS
+    )
+    outcome = "passed" if result.returncode == 0 else f"FAILED: see {release.root / PYTEST_LOG}"
+    yield "real clusters", outcome
 
 
 def check_with_systemd(release: Release, old: Path, new: Path) -> Iterator[tuple[str, str]]:
@@ -244,10 +245,10 @@ def main() -> int:
         "--json", type=Path, metavar="FILE", help="also write the results to a file"
     )
     parser.add_argument(
-        "suite",
+        "pytest_options",
         nargs="*",
-        default=["failover"],
-        help="after --, the arguments of `python -m tools.lab run` (default: failover)",
+        default=["-m", "not nightly"],
+        help="after --, the options for pytest (default: -m 'not nightly')",
     )
     arguments = parser.parse_args()
     if os.geteuid() != 0 or shutil.which("debootstrap") is None:
@@ -265,7 +266,8 @@ def main() -> int:
         print(f"{name}: preparing {release.root}", flush=True)
         release.prepare(arguments.mirror)
         report = ReleaseResult(name, read_versions(release))
-        for step, outcome in check_release(release, packages[0], packages[1], arguments.suite):
+        steps = check_release(release, packages[0], packages[1], arguments.pytest_options)
+        for step, outcome in steps:
             report.steps[step] = outcome
             print(f"  {time.monotonic() - started_at:5.0f} s  {step}: {outcome}", flush=True)
         reports.append(report)

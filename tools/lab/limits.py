@@ -1,4 +1,4 @@
-"""The limits and allowances of all invariant checks, in the simulation and on real clusters.
+"""The limits and allowances of the simulation's checks. Real clusters share the alert limits.
 
 Every number here is a literal. No check takes a limit from the product, because a slower product
 would then loosen its own test.
@@ -13,21 +13,11 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from enum import Enum, Flag, auto, unique
+from enum import Enum, unique
 from typing import Any
 
 ROUNDING_SECONDS = 0.05
-"""The precision of the timestamps that checks compare, such as those in Pacemaker's log."""
-
-
-class Suite(Flag):
-    """The kinds of run that evaluate invariants."""
-
-    SIMULATION = auto()
-    FAULTS = auto()
-
-
-_SIM, _LAB, _BOTH = Suite.SIMULATION, Suite.FAULTS, Suite.SIMULATION | Suite.FAULTS
+"""The precision of the timestamps that checks compare."""
 
 
 @unique
@@ -45,7 +35,6 @@ class Limit(Enum):
     # The product's intervals and timeouts.
     HEARTBEAT = 10, "the report interval in steady state"
     FAST_REPORT = 1, "the report interval while a peer is unreachable"
-    CLAIM_REPORT = 0.25, "the report interval while a node waits for the IP"
     RESPONSE = 3, "how long the active node has to respond to another node's claim"
     LONGEST_RESPONSE = 5, "the longest response time that a run may configure"
     MOVE_DEADLINE = 10, "the deadline of a move, after which the arbiter may retry it"
@@ -64,13 +53,8 @@ class Limit(Enum):
     # Availability.
     START = 5, "the time for a stop, a start and the move"
     SERVICE_DURING_FAULTS = 30, "a node serves this soon after the most recent fault"
-    SERVICE_AFTER_MERGE = 30, "the node that has the IP serves this soon after a merge"
-    TAKEOVER = 14, "the IP moves this soon after the active node fails"
     FAILOVER_REQUEST = 15, "the target of a failover request serves within this time"
     LOST_IP_STOP = 60, "a node stops the service this soon after it loses the IP"
-    MOVE_AFTER_GRANT = 22, "EC2 moves the IP this soon after a grant"
-    ROUTES_AGREE = 10, "an overlay IP's routes agree this soon after a move or a fault"
-    HEALTHY_IN_LAB = 120, "the cluster is healthy this soon after one or two faults"
     HEALTHY = 300, "the cluster is healthy this soon after any sequence of faults"
 
     # Alerts.
@@ -111,12 +95,10 @@ class Terms:
     """One row of the table of allowances.
 
     Attributes:
-        suites: The runs whose checks grant the allowance.
         seconds: Its limit. None if it lasts as long as its condition.
         reason: Why a correct product needs it.
     """
 
-    suites: Suite
     seconds: float | None
     reason: str
 
@@ -128,224 +110,190 @@ class Allowance(Enum):
     # fmt: off
     # Extra time until the service is back. These add up.
     FIRST_REPORT = Terms(
-        _SIM, 12,
+        12,
         "a new table found the IP on a dead node and waits for that node's first report",
     )
     PENDING_REQUEST = Terms(
-        _SIM, 30,
+        30,
         "a failover request is pending while the service is healthy on the old node",
     )
     REQUEST_BAN = Terms(
-        _SIM, 10,
+        10,
         "the ban that a failover request placed on the old node has not been removed",
     )
     REUSED_REPORT_NUMBER = Terms(
-        _SIM, 10,
+        10,
         "the agent must first read that another process used its report numbers",
     )
     NEW_ACTIVE_NODE = Terms(
-        _SIM, 12,
+        12,
         "a start waits this long for a new active node that has not reported since its move",
     )
     REFUSED_START = Terms(
-        _SIM, 10,
+        10,
         "a refused start bans its node until the active node has been silent this long",
     )
     DRIFT_REPAIR = Terms(
-        _SIM, 15,
+        15,
         "the metadata service lags, so a misplaced Elastic IP is noticed late",
     )
     ROUTE_REPAIR = Terms(
-        _SIM, 60,
+        60,
         "only the reconciler sees a wrong route; granted once, and again per overlay IP",
     )
     ROUTE_VISIBILITY = Terms(
-        _SIM, 4,
+        4,
         "the move of an overlay IP ends only when EC2 describes the new routes",
     )
     TAG_REFRESH = Terms(
-        _SIM, 65,
+        65,
         "the reconciler reads corrected tags once a minute",
     )
     MANUAL_REPAIR = Terms(
-        _SIM, 65,
+        65,
         "an operator freed the IP or terminated dead nodes, and the reconciler must see that",
     )
     MOVE_CUTS_PATH = Terms(
-        _SIM, 20,
+        20,
         "the failover's own move interrupted the new active node's only path to AWS",
     )
-    NEW_PUBLIC_ADDRESS = Terms(
-        _LAB, None,
-        "a node whose only path to AWS was the Elastic IP waits for a new public address",
-    )
-    GROUP_ORDER = Terms(
-        _LAB, 5,
-        "Pacemaker starts the IPs of a group in sequence; granted for each earlier IP",
-    )
     REQUEST_DURING_FAULTS = Terms(
-        _SIM, 30,
+        30,
         "another fault delays a failover request",
     )
     REQUEST_AFTER_MOVE = Terms(
-        _SIM, None,
+        None,
         "the requested move is done, but it may interrupt the target's only path to AWS",
     )
 
     # Checks that are suspended while a fault is in effect.
     AWS_FAULT = Terms(
-        _BOTH, None,
+        None,
         "an AWS service failed, or EC2 refused or throttled the move",
     )
     NODE_UNREACHABLE = Terms(
-        _BOTH, None,
+        None,
         "the node's reports cannot reach the arbiter, or its agent or Pacemaker is not working",
     )
     REQUEST_PENDING = Terms(
-        _SIM, None,
+        None,
         "an operator has a failover request pending",
     )
     AGENT_STARTING = Terms(
-        _SIM, None,
+        None,
         "the agent has not yet read Pacemaker's state or the table",
     )
     RECENT_FAULT = Terms(
-        _SIM, 15,
+        15,
         "a recent fault or start may still delay the reports of a node",
     )
-    RECONNECT = Terms(
-        _LAB, 5,
-        "calls that began during a fault must time out before the node reports again",
-    )
     RECENT_OUTAGE = Terms(
-        _SIM, 10,
+        10,
         "a node that could not reach AWS may not have read the table or reported a stop yet",
-    )
-    AFTER_PARTITION = Terms(
-        _LAB, 20,
-        "a start that began during a partition continues after the partition ends",
     )
 
     # Moves away from a node that still runs the service.
     INSTANCE_STOPPING = Terms(
-        _SIM, None,
+        None,
         "EC2 reported the active node as stopping",
     )
     CLOCK_ERROR = Terms(
-        _SIM, None,
+        None,
         "the clocks of Lambda's environments differ or were set",
     )
     EVENT_TIMESTAMP = Terms(
-        _SIM, 1,
+        1,
         "EventBridge timestamps have whole seconds",
     )
     RECENT_LINK_CHANGE = Terms(
-        _SIM, 30,
+        30,
         "a report can describe a link that has since come back",
     )
     STALE_VIEW = Terms(
-        _SIM, 6,
+        6,
         "the agent sees another resource agent's start at its next poll",
     )
 
     # More than one move for a fault.
     UNREPORTED_START = Terms(
-        _SIM, 2,
+        2,
         "the service started, without a claim, just after its node reported it as stopped",
     )
     PACEMAKER_MOVE = Terms(
-        _SIM, 60,
+        60,
         "the IP followed a healthy service that Pacemaker itself stopped",
     )
     MOVE_AFTER_PATH_CUT = Terms(
-        _SIM, None,
+        None,
         "an earlier move interrupted a node's only path to AWS",
     )
     DELAYED_CLAIM = Terms(
-        _SIM, None,
+        None,
         "a delayed report gave the IP to a node that had died since",
     )
     COMPOUND_FAULT = Terms(
-        _SIM, None,
+        None,
         "the injected fault consists of several faults",
     )
     LATE_GRANT = Terms(
-        _SIM, 3,
+        3,
         "a start that gets the IP just before its timeout fails, and the IP moves on",
     )
     MOVE_IN_PROGRESS = Terms(
-        _SIM, 2,
+        2,
         "a start gave up while the move to its node was still in progress",
     )
 
     # A start or a monitor that disagrees with the table.
     GRANT_JUST_LOST = Terms(
-        _BOTH, 3,
+        3,
         "the IP moved on while the start was returning its result",
     )
     FROZEN_START = Terms(
-        _BOTH, 5,
+        5,
         "the node had the IP and froze during the start, which then ends with outdated data",
     )
     METADATA_LAG = Terms(
-        _BOTH, 10,
+        10,
         "the metadata service still shows where the IP was before",
     )
     IP_MOVED_EXTERNALLY = Terms(
-        _SIM, 60,
+        60,
         "an operator or a late call put the IP on the node, and the metadata service shows it",
     )
     REPLACED_TABLE_RESPONSE = Terms(
-        _SIM, 9,
+        9,
         "a running invocation still responds from a table that was replaced",
-    )
-    MONITOR_RESULT = Terms(
-        _LAB, 1,
-        "the agent reports a failed operation before Pacemaker logs it",
     )
 
     # EC2 calls that are late or redundant.
     LATE_ASSOCIATION = Terms(
-        _SIM, 6,
+        6,
         "EC2 took longer than this to apply an association, which undid a newer move",
     )
     LATE_DISASSOCIATION = Terms(
-        _SIM, 8,
+        8,
         "EC2 took longer than this to apply a disassociation, which undid a newer move",
     )
     REPLACED_TABLE_CALL = Terms(
-        _SIM, None,
+        None,
         "the EC2 call was in progress when the table was replaced",
     )
     STALE_DESCRIPTION = Terms(
-        _SIM, 10,
+        10,
         "EC2 still describes the previous location; granted twice for a route repair",
     )
     REDUNDANT_REPAIR = Terms(
-        _SIM, 75,
+        75,
         "after an AWS fault, the arbiter may repair an IP that is in place",
     )
     REPAIR_AFTER_FREEZE = Terms(
-        _SIM, None,
+        None,
         "a node that was frozen since its move reports an outdated metadata reading",
     )
     CALL_START = Terms(
-        _SIM, 0.5,
+        0.5,
         "the function needs a moment between its deadline check and the EC2 call",
-    )
-
-    # The test machine. These do not apply to the product.
-    SLOW_DELIVERY = Terms(
-        _LAB, 3,
-        "the AWS emulator delivers events slowly on a busy machine",
-    )
-    INJECTED_DELAY = Terms(
-        _LAB, 5,
-        "the run delays events on purpose",
-    )
-    LAB_STALL = Terms(
-        _LAB, None,
-        "the lab's own process stalled, so the AWS emulator did not respond",
     )
     # fmt: on
 
@@ -409,8 +357,8 @@ class AllowanceLedger:
         return violations
 
 
-def describe_usage(suite: Suite, used: Mapping[str, int]) -> dict[str, dict[str, Any]]:
-    """Return a suite's allowances with their counts, for a JSON summary."""
+def describe_usage(used: Mapping[str, int]) -> dict[str, dict[str, Any]]:
+    """Return the allowances with their counts, for a JSON summary."""
     return {
         allowance.key: {
             "used": used.get(allowance.key, 0),
@@ -418,14 +366,13 @@ def describe_usage(suite: Suite, used: Mapping[str, int]) -> dict[str, dict[str,
             "reason": allowance.value.reason,
         }
         for allowance in Allowance
-        if suite in allowance.value.suites or allowance.key in used
     }
 
 
-def format_usage(suite: Suite, used: Mapping[str, int]) -> Iterator[str]:
-    """Yield the lines of a table of a suite's allowances, the most used first."""
+def format_usage(used: Mapping[str, int]) -> Iterator[str]:
+    """Yield the lines of a table of the allowances, the most used first."""
     yield "allowances (used: how often a check would have failed without the allowance):"
     yield f"  {'name':<24}{'used':>6}{'limit':>8}  reason"
-    for key, row in sorted(describe_usage(suite, used).items(), key=lambda item: -item[1]["used"]):
+    for key, row in sorted(describe_usage(used).items(), key=lambda item: -item[1]["used"]):
         limit = "-" if row["limit_seconds"] is None else f"{row['limit_seconds']:g} s"
         yield f"  {key:<24}{row['used']:>6}{limit:>8}  {row['reason']}"

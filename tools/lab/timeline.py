@@ -1,6 +1,6 @@
 """A chronological record of node reports, arbiter decisions, IP moves and client responses.
 
-Scenarios take their measurements from the timeline, and the demo prints it. All times are
+The demo takes its measurements from the timeline and prints it. All times are
 `time.monotonic()` seconds.
 """
 
@@ -70,7 +70,6 @@ class Timeline:
     def __init__(self, aws: AwsEmulator, world: World) -> None:
         self.verbosity = Verbosity.QUIET
         self.cold_starts = 0
-        self.report_count = 0
         self.created_at = aws.journal.now()
         self._node_names = {node.instance_id: node.name for node in world.nodes.values()}
         self._lock = threading.RLock()
@@ -167,7 +166,6 @@ class Timeline:
         return total
 
     def _on_report(self, report: dict[str, Any]) -> None:
-        self.report_count += 1
         at, node = time.monotonic(), str(report["node_name"])
         suspects = ", ".join(suspect["node_name"] for suspect in report["suspects"])
         if self._swap_value(f"suspects of {node}", suspects) != suspects and suspects:

@@ -17,6 +17,8 @@ from tests.support.agent.fake_node import PEER, FakeNode, wait_until
 from tests.support.agent.hostile import build_response
 from tests.support.agent.ocf_actions import start_agent_and_resource
 
+pytestmark = pytest.mark.nightly
+
 TEXTS = {
     "noise": "zq7 xv",
     "success": "ok",

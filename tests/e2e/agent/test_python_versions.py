@@ -11,10 +11,14 @@ import pytest
 from tests.support.agent.fake_node import RESOURCE_AGENT, ROOT, SOURCE_DIRS, FakeNode, wait_until
 from tests.support.prerequisites import require_python
 
-VERSIONS = ("3.9", "3.10", "3.11", "3.12", "3.13", "3.14")
+OLDEST_VERSION = "3.9"
+NEWER_VERSIONS = [
+    pytest.param(version, marks=pytest.mark.nightly)
+    for version in ("3.10", "3.11", "3.12", "3.13", "3.14")
+]
 
 
-@pytest.fixture(params=VERSIONS)
+@pytest.fixture(params=[OLDEST_VERSION, *NEWER_VERSIONS])
 def python(request: pytest.FixtureRequest) -> str:
     """Return the path of an interpreter for each version, from pyenv or PATH."""
     return require_python(request.param)

@@ -18,7 +18,7 @@ from tests.support.cli_fixtures import Run
 from tests.support.cluster_driver import Cluster
 from tests.support.prerequisites import require_python
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [pytest.mark.nightly, pytest.mark.timeout(300)]
 
 PRINT_INSTALLER_HASH = """
 import hashlib, importlib, pkgutil, eip_arbiter_cli as cli

@@ -27,6 +27,8 @@ from tests.integration.cli.test_onboarding import (
 from tests.support.cli_fixtures import Run
 from tests.support.cluster_driver import Cluster
 
+pytestmark = pytest.mark.nightly
+
 __all__ = ["fake_installer", "mixed"]
 
 

@@ -14,6 +14,8 @@ from tools.acceptance.packaging import SamBuilder, create_bucket, prepare_templa
 from tools.acceptance.run import Account, Names, Run
 from tools.acceptance.timing import Timing
 
+pytestmark = pytest.mark.nightly
+
 NAMES = Names("eip-acceptance", "000000000000", REGION)
 TIMING = Timing(poll_interval=0.5, stack_timeout=100)
 

@@ -13,7 +13,7 @@ from tests import ROOT
 from tests.e2e.deploy.emulator import REGION, SAM, Emulator, start_ministack
 from tests.support.aws_profiles import ACCOUNT, MFA_CODE, serve_profiles
 
-pytestmark = pytest.mark.timeout(400)
+pytestmark = [pytest.mark.nightly, pytest.mark.timeout(400)]
 
 PROMPT = "Enter MFA code"
 TEMPLATE = """

@@ -144,6 +144,7 @@ def test_makefile_runs_the_tested_module() -> None:
         )
 
 
+@pytest.mark.nightly
 def test_deploy_reports_missing_credentials_missing_region_and_unknown_parameter(
     aws: Emulator,
 ) -> None:
@@ -159,6 +160,7 @@ def test_deploy_reports_missing_credentials_missing_region_and_unknown_parameter
     )
 
 
+@pytest.mark.nightly
 def test_failed_first_deployment_is_removed_with_its_table(aws: Emulator) -> None:
     conflicting_bus = (
         "\nResources:\n  Taken:\n    Type: AWS::Events::EventBus\n    DependsOn: [Table]\n"
@@ -179,12 +181,18 @@ def test_failed_first_deployment_is_removed_with_its_table(aws: Emulator) -> Non
     assert aws.client("dynamodb").list_tables()["TableNames"] == []
 
 
-def test_guided_deployment_saves_region_but_no_parameter_defaults(aws: Emulator) -> None:
+@pytest.fixture(scope="module")
+def first_deployment(aws: Emulator) -> tuple[int, str, str]:
+    """Create the stack that all later tests use. CI and the nightly run each create it."""
     user_input = "\neu-central-1\nme@example.org\n"
     extra = ("--guided", "--parameter-overrides", "ReconcilerMemory=1769")
-    status, message, _ = run_make(
-        aws, "deploy", *extra, stdin=user_input, unset_prefix="AWS_DEFAULT_REGION"
-    )
+    return run_make(aws, "deploy", *extra, stdin=user_input, unset_prefix="AWS_DEFAULT_REGION")
+
+
+def test_guided_deployment_saves_region_but_no_parameter_defaults(
+    aws: Emulator, first_deployment: tuple[int, str, str]
+) -> None:
+    status, message, _ = first_deployment
     assert status == 0
     assert message.startswith(f"{STACK_LABEL} is deployed. Next, confirm the subscription email")
     assert "me@example.org" in message
@@ -237,6 +245,8 @@ def test_deployed_resources_exist_with_expected_settings(aws: Emulator) -> None:
     assert ids_by_type["AWS::IAM::Role"] <= roles
 
 
+@pytest.mark.nightly
+@pytest.mark.usefixtures("first_deployment")
 def test_repeated_deployment_changes_nothing(aws: Emulator) -> None:
     status, message, _ = run_make(aws, "deploy", unset_prefix="AWS_DEFAULT_REGION")
     assert (status, message) == (
@@ -245,6 +255,7 @@ def test_repeated_deployment_changes_nothing(aws: Emulator) -> None:
     )
 
 
+@pytest.mark.nightly
 def test_upgrade_applies_new_code_and_defaults_and_keeps_data_and_custom_values(
     aws: Emulator,
 ) -> None:
@@ -283,6 +294,7 @@ def test_upgrade_applies_new_code_and_defaults_and_keeps_data_and_custom_values(
     assert call_api(aws, NAME, action="history", cluster="web")["entries"]
 
 
+@pytest.mark.nightly
 def test_second_config_environment_saves_separate_settings(aws: Emulator) -> None:
     status, message, _ = run_make(aws, "deploy", "--config-env", "test")
     assert (status, message.partition(" Run:")[0]) == (1, "No stack name is set.")
@@ -301,6 +313,7 @@ def test_second_config_environment_saves_separate_settings(aws: Emulator) -> Non
     )
 
 
+@pytest.mark.nightly
 def test_two_stacks_share_no_resources_or_state(aws: Emulator) -> None:
     first = {physical_id for _, physical_id in aws.list_resources(NAME).values()}
     second = {physical_id for _, physical_id in aws.list_resources(SECOND_NAME).values()}
@@ -314,6 +327,7 @@ def test_two_stacks_share_no_resources_or_state(aws: Emulator) -> None:
     assert call_api(aws, NAME, action="history", cluster="web")["entries"]
 
 
+@pytest.mark.nightly
 def test_failed_sam_deploy_rolls_back_and_can_be_retried(aws: Emulator) -> None:
     """The update adds a bus whose name is in use, after it has changed the functions."""
     before = aws.list_resources(NAME)
@@ -346,6 +360,7 @@ def test_failed_sam_deploy_rolls_back_and_can_be_retried(aws: Emulator) -> None:
     assert get_runbook_urls(aws, SECOND_NAME) == dict.fromkeys(FUNCTIONS, "")
 
 
+@pytest.mark.nightly
 def test_removal_is_refused_if_stack_is_in_use_or_unrelated(aws: Emulator) -> None:
     name = {"Fn::ImportValue": f"{NAME}-BusName"}
     topic = {"Type": "AWS::SNS::Topic", "Properties": {"DisplayName": name}}
@@ -367,6 +382,7 @@ def test_removal_is_refused_if_stack_is_in_use_or_unrelated(aws: Emulator) -> No
     stacks.get_waiter("stack_delete_complete").wait(StackName="example", WaiterConfig={"Delay": 1})
 
 
+@pytest.mark.nightly
 def test_removal_lists_clusters_and_policy_users_and_waits_for_confirmation(
     aws: Emulator,
 ) -> None:
@@ -403,6 +419,7 @@ def test_removal_lists_clusters_and_policy_users_and_waits_for_confirmation(
     assert run_make(aws, "remove")[1].startswith(f"There is no stack {STACK_LABEL}.")
 
 
+@pytest.mark.nightly
 def test_sam_delete_keeps_the_table(aws: Emulator) -> None:
     table = aws.get_outputs(SECOND_NAME)["TableName"]
     item = {"pk": {"S": "cluster#web"}, "sk": {"S": "state"}}
@@ -418,6 +435,7 @@ def test_sam_delete_keeps_the_table(aws: Emulator) -> None:
     assert SECOND_NAME not in buses
 
 
+@pytest.mark.nightly
 def test_function_url_is_omitted_in_region_without_support(aws: Emulator) -> None:
     region, saved = "eu-central-2", read_saved_options(aws)
     options = ("--region", region, "--stack-name", "zurich", "--parameter-overrides")

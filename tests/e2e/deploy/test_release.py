@@ -31,7 +31,7 @@ from tests.e2e.deploy.releases import (
 from tests.e2e.deploy.terraform import Terraform
 from tools.interpreters import find_interpreter
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.nightly, pytest.mark.timeout(600)]
 
 BUCKET = "releases"
 PREFIX = f"eip-arbiter/{__version__}/"

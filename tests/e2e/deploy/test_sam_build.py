@@ -17,7 +17,7 @@ from tests.support.prerequisites import require
 from tools.interpreters import find_interpreter
 from tools.release.stack import find_uncompiled_modules
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.nightly, pytest.mark.timeout(600)]
 
 VENDOR = ROOT / "layers/vendor"
 PACKAGES = {"aws_lambda_powertools", "jmespath", "typing_extensions.py"}

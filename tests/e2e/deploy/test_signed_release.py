@@ -22,7 +22,7 @@ from tests.e2e.deploy.releases import (
 )
 from tests.e2e.signing import KEY, create_gnupg_home
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.nightly, pytest.mark.timeout(600)]
 
 
 @pytest.fixture(scope="module")

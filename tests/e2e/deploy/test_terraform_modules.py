@@ -124,6 +124,7 @@ def terraform(tmp_path_factory: pytest.TempPathFactory) -> Terraform:
     return driver
 
 
+@pytest.mark.nightly
 def test_route_table_gets_one_tag_per_address_and_one_shared_tag(terraform: Terraform) -> None:
     folder = terraform.examples / "tagged"
     folder.mkdir()
@@ -175,6 +176,7 @@ def build_state(stack: dict[str, str], attached: str) -> str:
     return json.dumps({"version": 4, "resources": [{"mode": "managed", **r} for r in resources]})
 
 
+@pytest.mark.nightly
 def test_node_policy_stays_attached_during_stack_update(terraform: Terraform) -> None:
     folder = terraform.examples / "update"
     folder.mkdir()

@@ -18,6 +18,8 @@ from tests.integration.alerts.test_email_rate import Stack, create_clusters
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.stack_fixtures import NewCluster
 
+pytestmark = pytest.mark.nightly
+
 stack = test_email_rate.stack
 
 

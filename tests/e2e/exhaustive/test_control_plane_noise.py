@@ -26,6 +26,8 @@ from tests.unit.health import test_problems as problem_examples
 from tests.unit.health.test_problems import CHECKER, LOST_N1, n1, n2
 from tests.unit.rules.scenarios import load_scenarios
 
+pytestmark = pytest.mark.nightly
+
 CODES = (None, *ReasonCode)
 WORDINGS = {**VARIANTS, "empty": ""}
 

@@ -25,7 +25,7 @@ from tests.support.fake_region import (
 )
 from tests.support.schema_strategies import allowed_by
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.nightly, pytest.mark.timeout(900)]
 REPORT_DETAILS = allowed_by(SCHEMA)
 FEWER_EXAMPLES = settings(max_examples=settings().max_examples // 4)
 """Generating a report from its schema is slow."""

@@ -5,10 +5,13 @@ from __future__ import annotations
 import json
 from typing import Any
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.support.fake_region import JSON, OF_CLUSTER, UNTAGGED_INSTANCE, Region
+
+pytestmark = pytest.mark.nightly
 
 ACTIONS = st.sampled_from(
     [

@@ -31,7 +31,7 @@ from tests.support.random_problems import (
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.mailbox import Mailbox
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [pytest.mark.nightly, pytest.mark.timeout(300)]
 
 
 @pytest.fixture(scope="module", autouse=True)

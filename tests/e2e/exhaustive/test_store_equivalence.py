@@ -34,6 +34,8 @@ from tests.support.builders import build_refusal
 from tests.support.writes import remove_nodes, write_members
 from tools.lab.emulator.cloud import AwsEmulator
 
+pytestmark = pytest.mark.nightly
+
 STEP_WEIGHTS = {
     "record": 4,
     "state": 4,

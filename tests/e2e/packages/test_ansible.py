@@ -1,6 +1,6 @@
 """Tests that run the Ansible role in a container with a real systemd.
 
-No cluster runs here. tests/e2e/cluster covers `eip-agent setup`, and a fake shows how the role
+No cluster runs here. tests/cluster covers `eip-agent setup`, and a fake shows how the role
 calls that command and handles its results. The tests share the container and run in file order.
 """
 

@@ -14,6 +14,8 @@ from tests.simulation.scripted_run import ScriptedRun
 from tests.simulation.setups import Overlay
 from tools.lab.limits import Limit
 
+pytestmark = pytest.mark.nightly
+
 
 def create_split_brain(sim: ScriptedRun) -> ScriptedRun:
     """Partition the active node, and wait until the arbiter has refused the other node's start."""

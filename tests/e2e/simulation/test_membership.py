@@ -9,6 +9,8 @@ from tests.simulation.model.node import Node
 from tests.simulation.scripted_run import ScriptedRun
 from tests.simulation.world import SimulatedCluster
 
+pytestmark = pytest.mark.nightly
+
 
 def boot_only_two_nodes(cluster: SimulatedCluster) -> None:
     for node in cluster.nodes[2:]:

@@ -14,7 +14,7 @@ from tests.simulation.setups import Setup, make_setup
 from tests.simulation.world import World
 from tests.support.noise import VARIANTS, Noise
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.nightly, pytest.mark.timeout(900)]
 SIMULATIONS = (
     make_scripted_setup(
         1,

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.e2e.simulation.test_unfinished_moves import (
     WEB,
     get_address,
@@ -12,6 +14,8 @@ from tests.e2e.simulation.test_unfinished_moves import (
 from tests.simulation.model.node import Node
 from tests.simulation.scripted_run import ScriptedRun
 from tests.support.agent.records import with_fields
+
+pytestmark = pytest.mark.nightly
 
 
 def report_as_followed(node: Node, *resources: str) -> None:

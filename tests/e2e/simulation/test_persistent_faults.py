@@ -12,6 +12,8 @@ from tests.simulation.model.node import Node
 from tests.simulation.scripted_run import ScriptedRun
 from tests.simulation.setups import Overlay
 
+pytestmark = pytest.mark.nightly
+
 HOLDER_FAULTS: dict[str, tuple[Callable[[ScriptedRun], None], float]] = {
     "standby": (ScriptedRun.set_standby_mode, 10),
     "cluster stop": (lambda sim: sim.cluster.pacemaker.stop(sim.active.peer), 10),

@@ -5,8 +5,12 @@ from __future__ import annotations
 import importlib
 from collections.abc import Callable
 
+import pytest
+
 from tests import ROOT
 from tests.simulation.cases import get_case_arguments
+
+pytestmark = pytest.mark.nightly
 
 
 def find_scenarios() -> dict[str, Callable[..., None]]:

@@ -9,6 +9,8 @@ from tests.simulation.faults.basic_faults import FaultContext
 from tests.simulation.faults.schedules import Fault
 from tests.simulation.scripted_run import ScriptedRun
 
+pytestmark = pytest.mark.nightly
+
 
 def measure_power_loss(sim: ScriptedRun) -> float:
     """Power off the active node for 60 s, and return the downtime within the next 150 s."""

@@ -15,7 +15,7 @@ from tests.simulation.product import Membership, membership
 from tests.simulation.setups import Setup, make_setup, make_unverified_setup
 from tests.simulation.world import run
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.nightly, pytest.mark.timeout(600)]
 
 
 def test_seed_has_the_same_timeline_in_another_process() -> None:

@@ -7,7 +7,7 @@ import pytest
 from tests.simulation.setups import make_setup
 from tests.simulation.world import Result, run
 
-pytestmark = pytest.mark.timeout(1800)
+pytestmark = [pytest.mark.nightly, pytest.mark.timeout(1800)]
 
 
 @pytest.fixture(scope="module")

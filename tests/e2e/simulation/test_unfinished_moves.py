@@ -19,6 +19,8 @@ from tests.simulation.setups import Overlay
 from tests.simulation.world import SimulatedCluster
 from tests.support.agent.records import with_fields
 
+pytestmark = pytest.mark.nightly
+
 WEB = "web"
 """The resource that another resource agent runs, so that its start does not wait for the IP."""
 

@@ -218,7 +218,7 @@ class EmulatedAccount:
             # so an outage is applied only to a node that runs a probe, which insists on IPv4.
             if any("setsid" in script for script in ssm.scripts[node]):
                 (ssm.disconnected.discard if has_ipv4 else ssm.disconnected.add)(node)
-                block_aws(node, None if has_ipv4 else "unreachable")
+                block_aws(node, None if has_ipv4 else "refuse")
                 self.aws.faults.break_connections(node)
 
         world.auto_ips.on_connectivity_change = on_connectivity_change

@@ -27,7 +27,7 @@ from tools.acceptance.run import Run
 from tools.acceptance.runner import RunStopped, stop_on_signal
 from tools.acceptance.stacks import STACK_TAG
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [pytest.mark.nightly, pytest.mark.timeout(300)]
 
 FAST = replace(TIMING, poll_interval=0.1)
 LEFTOVER_TABLE_MESSAGE = "LEFT IN THE ACCOUNT: state table"

@@ -16,6 +16,8 @@ from tools.acceptance.on_node.commands import POWER_LOSS
 from tools.acceptance.run import OVERLAY_IP
 from tools.lab.deployment import ARBITRATION_FUNCTIONS
 
+pytestmark = pytest.mark.nightly
+
 BOUNDARY = "arn:aws:iam::123456789012:policy/boundary"
 KEY = "arn:aws:kms:eu-central-1:123456789012:key/1234abcd"
 

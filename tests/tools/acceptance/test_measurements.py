@@ -37,7 +37,8 @@ from tools.acceptance.on_node import probe
 from tools.acceptance.run import Run
 from tools.acceptance.runner import set_up
 
-pytestmark = pytest.mark.timeout(600)  # The first test deploys the stacks.
+# The first test deploys the stacks, so it needs a long timeout.
+pytestmark = [pytest.mark.nightly, pytest.mark.timeout(600)]
 
 SHORT = replace(TIMING, associate_window=1, disassociate_window=0.1, route_window=1.2)
 

@@ -23,7 +23,7 @@ from tools.acceptance.runner import run_acceptance_test
 from tools.acceptance.steps import MEASUREMENT_STEPS, Step
 from tools.lab.emulator.offerings import not_offered
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.nightly, pytest.mark.timeout(600)]
 
 
 def select_steps(*check_ids: str) -> list[Step]:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable
 from typing import Any
 
 import pytest
 
 from tools.lab.emulator.connectivity import LAYOUTS, AutoAssignedIps, Layout
+
+PUBLIC = Layout("public", assigns_public_ip=True)
 
 
 class FakeScheduler:
@@ -44,58 +45,40 @@ class Network:
 
 
 def test_node_is_offline_from_association_until_traffic_flows() -> None:
-    network = Network(LAYOUTS["public"])
+    network = Network(PUBLIC)
     network.auto_ips.on_eip_associated("n1")
     assert network.auto_ips.get("n1") is None
     assert network.changes == [("n1", False)]
-    assert network.auto_ips.offline_nodes() == {"n1"}
-    (ongoing,) = network.auto_ips.offline_periods(0.0)
-    assert (ongoing.node, ongoing.until) == ("n1", math.inf)
     network.scheduler.advance(6.0)
     assert network.changes[1:] == [("n1", True)]
-    assert network.auto_ips.offline_nodes() == frozenset()
-    (ended,) = network.auto_ips.offline_periods(0.0)
-    assert ended.since == ongoing.since <= ended.until
-    assert network.auto_ips.offline_periods(ended.until + 1.0) == ()
 
 
 def test_node_that_loses_elastic_ip_is_offline_until_it_gets_new_address() -> None:
-    network = Network(LAYOUTS["public"])
+    network = Network(PUBLIC)
     before = network.auto_ips.get("n1")
     network.auto_ips.on_eip_associated("n1")
     network.auto_ips.on_eip_removed("n1")
     network.scheduler.advance(6.0)
-    assert network.auto_ips.offline_nodes() == {"n1"}, (
-        "the removed Elastic IP must not restore access"
-    )
+    assert network.changes[-1] == ("n1", False), "the removed Elastic IP must not restore access"
     network.scheduler.advance(180.0)
-    assert network.auto_ips.offline_nodes() == frozenset()
+    assert network.changes[-1] == ("n1", True)
     assert network.auto_ips.get("n1") not in (None, before)
     assert network.reassignments == 1, "the metadata is refreshed with the new address"
 
 
 def test_node_that_regains_elastic_ip_gets_no_auto_assigned_address() -> None:
-    network = Network(LAYOUTS["public"])
+    network = Network(PUBLIC)
     network.auto_ips.on_eip_removed("n1")
     network.auto_ips.on_eip_associated("n1")
     network.scheduler.advance(180.0)
     assert network.auto_ips.get("n1") is None
-    assert network.auto_ips.offline_nodes() == frozenset()
+    assert network.changes[-1] == ("n1", True)
 
 
-@pytest.mark.parametrize("name", [name for name, layout in LAYOUTS.items() if layout.independent])
+@pytest.mark.parametrize("name", LAYOUTS)
 def test_node_with_independent_path_stays_online(name: str) -> None:
     network = Network(LAYOUTS[name])
     network.auto_ips.on_eip_associated("n1")
     network.auto_ips.on_eip_removed("n1")
     network.scheduler.advance(180.0)
     assert network.changes == []
-    assert network.auto_ips.max_offline_seconds == 0
-
-
-def test_node_with_two_interfaces_gets_no_new_address() -> None:
-    network = Network(LAYOUTS["two-interfaces"])
-    network.auto_ips.on_eip_removed("n1")
-    network.scheduler.advance(180.0)
-    assert network.auto_ips.get("n1") is None
-    assert network.auto_ips.get("n2") is not None

@@ -14,11 +14,15 @@ import tempfile
 import time
 from pathlib import Path
 from typing import Any
+from unittest.mock import MagicMock
 
 import pytest
 
 from tests import ROOT
 from tools.lab.__main__ import main
+from tools.lab.cluster.protocol import ClusterError
+from tools.lab.demo.results import format_verdict
+from tools.lab.demo.scenarios import Demo
 
 pytestmark = pytest.mark.timeout(240)
 
@@ -61,6 +65,20 @@ def test_verbose_output_adds_rules_terms_claims_and_grants(tmp_path: Path) -> No
     target = re.findall(r"requests a failover to (\w+)", output)[0]
     served_at = re.findall(rf"([0-9.]+) s  client +Clients are served by {target}", output)
     assert float(served_at[0]) >= failover["started_seconds"] - 0.01
+
+
+def test_unknown_scenario_is_rejected_with_the_valid_names(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    assert main(["demo", "--scenarios", "earthquake"]) == 2
+    assert "split-brain" in capsys.readouterr().err
+
+
+def test_scenario_fails_if_a_wait_times_out() -> None:
+    cluster = MagicMock(nodes=("n1", "n2"), wait_until=MagicMock(side_effect=ClusterError("late")))
+    result = Demo(MagicMock(cluster=cluster)).run_scenario("power-loss")
+    assert result.failures == ["late"]
+    assert format_verdict([result]).endswith("late\n0 of 1 scenarios passed.")
 
 
 @pytest.mark.parametrize("option", ["--port", "--aws-port"])

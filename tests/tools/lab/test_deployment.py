@@ -7,8 +7,7 @@ from unittest.mock import MagicMock, PropertyMock
 
 import pytest
 
-from tools.lab.deployment import Deployment
-from tools.lab.solutions import EipArbiter
+from tools.lab.deployment import Deployment, get_status
 
 
 def test_node_responds_only_if_it_has_the_ip_and_runs_the_resource(
@@ -21,9 +20,7 @@ def test_node_responds_only_if_it_has_the_ip_and_runs_the_resource(
         cluster=MagicMock(),
         state_file=lambda node: tmp_path / node,
         agent_log=lambda node: tmp_path / f"{node}.log",
-        run_monitor=lambda _node: 0,
         fetch_page=lambda node: node,
-        link_settle_seconds=0.0,
     )
     (tmp_path / "n1").touch()
     assert deployment.probe_client() is None
@@ -33,17 +30,17 @@ def test_node_responds_only_if_it_has_the_ip_and_runs_the_resource(
     assert deployment.probe_client() is None
 
 
-def build_environment_whose_first_status_fails(error_type: str) -> MagicMock:
+def build_emulator_whose_first_status_fails(error_type: str) -> MagicMock:
     failure = MagicMock(error={"errorType": error_type})
     type(failure).result = PropertyMock(side_effect=RuntimeError(error_type))
     success = MagicMock(error=None, result={"addresses": [], "nodes": []})
-    return MagicMock(aws=MagicMock(invoke=MagicMock(side_effect=[failure, success])))
+    return MagicMock(invoke=MagicMock(side_effect=[failure, success]))
 
 
-def test_steady_state_check_retries_when_the_status_request_times_out() -> None:
-    assert EipArbiter().is_steady(build_environment_whose_first_status_fails("Sandbox.Timedout"))
+def test_status_request_is_retried_after_a_timeout() -> None:
+    assert get_status(build_emulator_whose_first_status_fails("Sandbox.Timedout"))
 
 
-def test_steady_state_check_fails_when_the_api_function_crashes() -> None:
+def test_status_request_fails_when_the_api_function_crashes() -> None:
     with pytest.raises(RuntimeError, match="KeyError"):
-        EipArbiter().is_steady(build_environment_whose_first_status_fails("KeyError"))
+        get_status(build_emulator_whose_first_status_fails("KeyError"))

@@ -11,19 +11,19 @@ from pathlib import Path
 
 import pytest
 
+from tools.lab.demo.results import Result
+from tools.lab.demo.scenarios import Demo
 from tools.lab.deployment import Deployment, simulated_deployment
 from tools.lab.emulator.assumptions import VARIABLE, Latencies
-from tools.lab.scenarios.failover import SUITE, FailoverContext
-from tools.lab.scenarios.results import Result
 from tools.lab.timeline import Verbosity
 
 SCENARIOS = ["planned-stop", "power-loss", "forced-failover"]
 
 
 def run_scenarios(deployment: Deployment, names: list[str]) -> list[Result]:
-    ctx = FailoverContext(deployment)
-    ctx.timeline.verbosity = Verbosity.VERBOSE
-    return [SUITE.run_scenario(ctx, name) for name in names]
+    demo = Demo(deployment)
+    demo.timeline.verbosity = Verbosity.VERBOSE
+    return [demo.run_scenario(name) for name in names]
 
 
 @pytest.mark.timeout(300)

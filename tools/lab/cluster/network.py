@@ -22,7 +22,6 @@ METADATA_ADDRESS = "169.254.169.254"
 METADATA_TRAFFIC = f"-i lo -d {METADATA_ADDRESS} -p tcp --dport 80"
 """The iptables options that match a node's requests to its instance metadata service."""
 
-PAGE_PORT = 80
 RING_BRIDGE = "ring"
 PARTITION_BRIDGE = "partition"
 _BRIDGES = (RING_BRIDGE, PARTITION_BRIDGE, "aws")
@@ -131,33 +130,13 @@ def move_to_bridge(numbers: list[int], bridge: str) -> None:
 
 
 def block_aws(number: int, mode: AwsBlockMode) -> None:
-    """Block a node's access to AWS. Only the mode `unreachable` also blocks its web page."""
-    if mode == "unreachable":
-        _run_ip([f"link set n{number}-aws down"])
-    else:
-        _change_aws_rule("-A", number, mode)
+    """Block a node's access to AWS. Clients can still reach the node."""
+    _change_aws_rule("-A", number, mode)
 
 
 def restore_aws(number: int, mode: AwsBlockMode) -> None:
     """Undo a call to `block_aws` with the same mode."""
-    if mode == "unreachable":
-        _run_ip([f"link set n{number}-aws up"])
-    else:
-        _change_aws_rule("-D", number, mode)
-
-
-def block_internet(number: int) -> None:
-    """Drop all of a node's packets to AWS and the internet, as if it had no public IP."""
-    _run(["iptables", "-w", "-A", *_build_drop_rule(number)])
-
-
-def restore_internet(number: int) -> None:
-    """Undo `block_internet`."""
-    _run(["iptables", "-w", "-D", *_build_drop_rule(number)])
-
-
-def _build_drop_rule(number: int) -> list[str]:
-    return f"INPUT -i aws -s {get_aws_address(number)} -j DROP".split()
+    _change_aws_rule("-D", number, mode)
 
 
 def block_input(pid: int, match: str, mode: Literal["DROP", "REJECT"] = "DROP") -> None:
@@ -184,8 +163,7 @@ def _run_iptables_on_node(pid: int, action: str, *options: str) -> str:
 
 
 def _change_aws_rule(action: str, number: int, mode: AwsBlockMode) -> None:
-    # Exempt the responses of the node's web page, which are identified by their source port.
-    rule = f"INPUT -i aws -s {get_aws_address(number)} -p tcp ! --sport {PAGE_PORT} -j"
+    rule = f"INPUT -i aws -s {get_aws_address(number)} -p tcp -j"
     target = "DROP" if mode == "blackhole" else "REJECT --reject-with tcp-reset"
     _run(["iptables", "-w", action, *rule.split(), *target.split()])
 

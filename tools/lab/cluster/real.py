@@ -9,7 +9,7 @@ import shutil
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING
 from xml.etree import ElementTree as ET
 
 from tools.lab.cluster import config, network, sandbox
@@ -41,7 +41,6 @@ class RealCluster:
 
     Args:
         size: The number of nodes, 2 or 3.
-        names: The name of each node. The default is `n1`, `n2` and so on.
         token_ms: Corosync's token timeout. Debian's default is 3000.
         properties: Cluster properties to add to `config.CLUSTER_PROPERTIES`.
         defaults: Resource defaults to add to `config.RESOURCE_DEFAULTS`.
@@ -49,13 +48,10 @@ class RealCluster:
             It is called after each boot, before Corosync starts.
     """
 
-    kind: Literal["real"] = "real"
-
     def __init__(
         self,
         size: int = 2,
         *,
-        names: Sequence[str] = (),
         token_ms: int = 1000,
         properties: Mapping[str, str] | None = None,
         defaults: Mapping[str, str] | None = None,
@@ -63,18 +59,13 @@ class RealCluster:
     ) -> None:
         if not sandbox.is_inside():
             raise ClusterError("A real cluster can only run in a sandbox")
-        names = names or [f"n{number}" for number in range(1, size + 1)]
-        self._nodes = {name: Node(name, number) for number, name in enumerate(names, 1)}
+        self._nodes = {f"n{number}": Node(f"n{number}", number) for number in range(1, size + 1)}
         self.at_boot = at_boot
         self._aws_blocks: dict[str, AwsBlockMode] = {}
         self._partitioned: set[str] = set()
-        self._without_internet: set[str] = set()
         # Faults can run concurrently. A node must not boot or lose power during a network change.
         self._network_lock = threading.RLock()
         shutil.rmtree(sandbox.STATE / "nodes", ignore_errors=True)
-        self.token_ms = token_ms
-        self.max_poll_seconds = _MAX_POLL_SECONDS
-        """The longest pause in `wait_until`. Set it to 0 to measure durations accurately."""
 
         numbers = {name: node.number for name, node in self._nodes.items()}
         conf = config.build_corosync_conf(numbers, token_ms)
@@ -106,7 +97,7 @@ class RealCluster:
         return self._nodes[name]
 
     def address(self, node: str) -> str:
-        """Return a node's IP address on the AWS network, where it serves its web page."""
+        """Return a node's IP address on the AWS network, where it serves clients."""
         return network.get_aws_address(self._nodes[node].number)
 
     def boot_all(self) -> float:
@@ -121,7 +112,6 @@ class RealCluster:
         """Power off all nodes and remove the networks, so that another cluster can be created."""
         for name, node in self._nodes.items():
             self.restore_aws(name)
-            self.set_internet_access(name, enabled=True)
             if node.is_powered_on:
                 node.power_off()
         network.remove_bridges()
@@ -149,8 +139,6 @@ class RealCluster:
         with self._network_lock:
             self._nodes[node].boot()
             self._apply_partition()
-            if self._aws_blocks.get(node) == "unreachable":
-                network.block_aws(self._nodes[node].number, "unreachable")
         if self.at_boot is not None:
             self.at_boot(self, node)
 
@@ -175,35 +163,19 @@ class RealCluster:
         network.move_to_bridge(sorted(powered - partitioned), network.RING_BRIDGE)
         network.move_to_bridge(sorted(powered & partitioned), network.PARTITION_BRIDGE)
 
-    def block_aws(self, node: str, how: AwsBlockMode = "unreachable") -> None:
+    def block_aws(self, node: str, how: AwsBlockMode) -> None:
         """Block access to AWS from a node. Instance metadata stays reachable, as it does on EC2."""
         with self._network_lock:
             self.restore_aws(node)
-            if how != "unreachable" or self._nodes[node].is_powered_on:
-                network.block_aws(self._nodes[node].number, how)
+            network.block_aws(self._nodes[node].number, how)
             self._aws_blocks[node] = how
 
     def restore_aws(self, node: str) -> None:
         """Restore access to AWS from a node."""
         with self._network_lock:
             how = self._aws_blocks.pop(node, None)
-            if how is not None and (how != "unreachable" or self._nodes[node].is_powered_on):
+            if how is not None:
                 network.restore_aws(self._nodes[node].number, how)
-
-    def set_internet_access(self, node: str, *, enabled: bool) -> None:
-        """Allow or drop a node's traffic when it gains or loses the public IP that it depends on.
-
-        This is normal EC2 behavior and not a fault, so `repair` does not undo it.
-        """
-        with self._network_lock:
-            if enabled == (node not in self._without_internet):
-                return
-            if enabled:
-                self._without_internet.discard(node)
-                network.restore_internet(self._nodes[node].number)
-            else:
-                self._without_internet.add(node)
-                network.block_internet(self._nodes[node].number)
 
     def kill_corosync(self, node: str) -> None:
         """Kill only Corosync, with SIGKILL."""
@@ -226,20 +198,6 @@ class RealCluster:
     def thaw(self, node: str) -> None:
         """Resume the processes of a frozen node."""
         self._nodes[node].thaw()
-
-    def repair(self) -> None:
-        """Clear all faults, restart stopped nodes, and wait until all nodes are online."""
-        for name, node in self._nodes.items():
-            self.restore_aws(name)
-            if not node.is_powered_on:
-                self.power_on(name)
-            node.thaw()
-        self.heal()
-        for name, node in self._nodes.items():
-            # Linux truncates the process name pacemaker-controld to 15 characters.
-            if not (node.pids("corosync") and node.pids("pacemaker-contr")):
-                self.restart_cluster_stack(name)
-        self.wait_online()
 
     def run(
         self,
@@ -282,28 +240,6 @@ class RealCluster:
     def pcs(self, node: str, *arguments: str) -> str:
         """Run `pcs` on a node and return its output."""
         return self.run(node, ["pcs", *arguments]).stdout
-
-    def move_resource(self, resource: str, node: str) -> None:
-        """Ask Pacemaker to move a resource to a node, as an operator would.
-
-        Infinite stickiness prevents the move unless `--force` bans the resource from its current
-        node. The ban would prevent a later failover, so it is cleared after the move.
-        """
-        command = ["crm_resource", "-r", resource]
-        self.run(node, [*command, "--move", "-N", node, "--lifetime", "PT5M", "--force"])
-        self.wait_started(resource, node)
-        self.run(node, [*command, "--clear"])
-
-    def clean_up(self, resource: str, node: str | None = None) -> None:
-        """Clear the failures of a resource on one node, or on all nodes by default."""
-        node_option = ["-N", node] if node is not None else []
-        self.run(self._find_responsive_node(), ["crm_resource", "-C", "-r", resource, *node_option])
-
-    def _find_responsive_node(self) -> str:
-        for name in self._nodes:
-            if self.view(name) is not None:
-                return name
-        raise ClusterError("Pacemaker does not respond on any node")
 
     def view(self, node: str) -> ClusterView | None:
         """Return the cluster status on a node, or None if Pacemaker does not respond."""
@@ -354,7 +290,7 @@ class RealCluster:
                 views = "\n".join(f"  {name}: {self.view(name)}" for name in self._nodes)
                 raise ClusterError(f"Timed out after {seconds} s waiting until: {what}\n{views}")
             pause = _POLL_BACKOFF_FACTOR * (time.monotonic() - checked_at)
-            time.sleep(max(_MIN_POLL_SECONDS, min(pause, self.max_poll_seconds)))
+            time.sleep(max(_MIN_POLL_SECONDS, min(pause, _MAX_POLL_SECONDS)))
             checked_at = time.monotonic()
         return time.monotonic() - started_at
 

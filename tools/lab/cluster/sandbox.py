@@ -38,7 +38,7 @@ PACKAGE_BY_PROGRAM: Mapping[str, str] = {
 """The Debian package that provides each program that the lab runs."""
 
 BASELINE_PACKAGES = ("awscli", "curl")
-"""Additional packages for `ocf:heartbeat:awseip`, which the benchmarks use as a baseline."""
+"""Additional packages for `ocf:heartbeat:awseip`, which the controls use."""
 
 _INSIDE_VARIABLE = "EIP_ARBITER_LAB_SANDBOX"
 _NAMESPACES = ("--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc")
@@ -95,15 +95,6 @@ def find_missing_requirements() -> list[str]:
 def is_inside() -> bool:
     """Return True if this process runs in a sandbox."""
     return os.environ.get(_INSIDE_VARIABLE) == "1" and STATE.is_dir()
-
-
-def ensure_inside() -> None:
-    """Rerun the current Python command in a sandbox, and exit with its exit code.
-
-    The function returns immediately if this process is already in a sandbox.
-    """
-    if not is_inside():
-        sys.exit(run([sys.executable, *sys.orig_argv[1:]]))
 
 
 def start(

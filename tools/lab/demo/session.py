@@ -10,15 +10,13 @@ import threading
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from tools.lab.demo.results import Result, align_columns, format_measurements, format_verdict
+from tools.lab.demo.scenarios import SCENARIOS, Demo
 from tools.lab.demo.server import LOOPBACK, WidgetServer
 from tools.lab.deployment import CLUSTER_ID, ROOT, Deployment, simulated_deployment
 from tools.lab.emulator.server import explain_bind_errors
-from tools.lab.scenarios.failover import SUITE, FailoverContext
-from tools.lab.scenarios.results import Result, align_columns, format_measurements, format_verdict
 from tools.lab.timeline import Verbosity
 
-SCENARIOS = ("planned-stop", "power-loss", "split-brain", "aws-outage", "forced-failover")
-_OUTAGE_SECONDS = 6.0
 _READY_TIMEOUT_SECONDS = 120.0
 _INTRODUCTION = """\
 EIP Arbiter demo
@@ -50,18 +48,18 @@ def show_scenarios(names: Sequence[str], verbosity: Verbosity, aws_port: int) ->
     """Run the scenarios while a client uses the Elastic IP, then print a summary."""
     results = []
     with _start_cluster(aws_port) as deployment:
-        context = FailoverContext(deployment, outage_seconds=_OUTAGE_SECONDS)
-        context.timeline.verbosity = verbosity
-        with context.timeline.run_client(deployment.probe_client):
-            active, standby = context.prepare()
-            context.wait(lambda: context.timeline.is_client_served_by(active), f"{active} serves")
+        demo = Demo(deployment)
+        demo.timeline.verbosity = verbosity
+        with demo.timeline.run_client(deployment.probe_client):
+            demo.wait_for_steady_state()
+            active, standby = demo.active, demo.standby
+            demo.wait(lambda: demo.timeline.is_client_served_by(active), f"{active} serves")
             print(f"{active} has the IP and serves clients. {standby} is the standby node.")
             for number, name in enumerate(names, 1):
-                label = f"{number}/{len(names)} "
-                result = SUITE.run_scenario(context, name, variant="simulated", label=label)
+                result = demo.run_scenario(name, label=f"{number}/{len(names)} ")
                 if result.ok and not result.values["moves"]:
-                    context.log(f"{context.active} kept the IP and ran the service the whole time")
-                    context.timeline.flush()
+                    demo.log(f"{demo.active} kept the IP and ran the service the whole time")
+                    demo.timeline.flush()
                 results.append(result)
     if verbosity is Verbosity.VERBOSE:
         print(f"\n{format_measurements(results)}")
@@ -75,7 +73,7 @@ def _format_summary(results: Sequence[Result]) -> str:
         downtime = result.values.get("downtime_seconds")
         rows.append(
             [
-                SUITE.by_name[result.scenario].title,
+                SCENARIOS[result.scenario].title,
                 str(result.values.get("moves", "-")),
                 "-" if downtime is None else f"{downtime:.1f} s",
                 "passed" if result.ok else "FAILED",

@@ -21,7 +21,7 @@ class Latencies:
     delivery_seconds: float = 0.08
     """The time from `PutEvents` until the event reaches a target."""
     other_move_seconds: float = 0.0
-    """The duration of `DisassociateAddress` and of route changes. The benchmarks set it."""
+    """The duration of `DisassociateAddress` and of route changes. The cluster tests set it."""
     power_off_seconds: float = 4.0
     """The time from `StopInstances` until the machine loses power. See `power`."""
     stopped_seconds: float = 6.0

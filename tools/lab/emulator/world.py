@@ -19,7 +19,7 @@ from tools.lab.emulator.journal import Entry, Move, Reroute
 from tools.lab.emulator.overlays import Overlay
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Mapping, Sequence
     from pathlib import Path
 
     from tools.lab.emulator.cloud import AwsEmulator
@@ -159,20 +159,6 @@ class World:
     def stop_tracking(self) -> None:
         """Stop rewriting the metadata files after each move in the emulator."""
         self._aws.journal.unsubscribe(self._on_journal_entry)
-
-    def subscribe_to_connectivity(self, callback: Callable[[str, bool], None]) -> None:
-        """Break a node's connections whenever it loses its path to AWS, and notify `callback`.
-
-        Args:
-            callback: Receives the node's name and whether the node can now reach AWS.
-        """
-
-        def on_change(node: str, is_online: bool) -> None:
-            if not is_online:
-                self._aws.faults.break_connections(self.nodes[node].principal)
-            callback(node, is_online)
-
-        self.auto_ips.on_connectivity_change = on_change
 
     def replace(self, name: str) -> Node:
         """Terminate a node's instance and launch a replacement with the same node name.

@@ -9,12 +9,10 @@ from __future__ import annotations
 import itertools
 import os
 import random
-import signal
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Literal
 from xml.etree import ElementTree as ET
 
 from tools.lab.cluster.protocol import AwsBlockMode, ClusterError
@@ -49,8 +47,6 @@ class SimulatedCluster:
         token_ms: Corosync's token timeout.
         seed: The seed for the random duration of elections.
     """
-
-    kind: Literal["simulated"] = "simulated"
 
     def __init__(
         self,
@@ -141,7 +137,7 @@ class SimulatedCluster:
         with self._lock:
             self._isolated.clear()
 
-    def block_aws(self, node: str, how: AwsBlockMode = "unreachable") -> None:
+    def block_aws(self, node: str, how: AwsBlockMode) -> None:
         """Make the AWS emulator block a node's requests."""
         self._set_aws_block(node, how)
 
@@ -149,37 +145,12 @@ class SimulatedCluster:
         """Restore a node's access to AWS."""
         self._set_aws_block(node, None)
 
-    def kill_corosync(self, node: str) -> None:
-        """Raise `ClusterError`, because only a real cluster shows the effects of such a crash."""
-        raise ClusterError(f"Cannot kill Corosync or Pacemaker on {node}: the cluster is simulated")
-
-    kill_pacemaker = kill_corosync
-
-    def restart_cluster_stack(self, node: str) -> None:
-        """Stop Pacemaker and Corosync, and start both again."""
-        self.stop(node)
-        self.start(node)
-
-    def freeze(self, node: str) -> None:
-        """Suspend all processes of a node."""
-        self._nodes[node].send_signal(signal.SIGSTOP)
-
-    def thaw(self, node: str) -> None:
-        """Resume the processes of a frozen node."""
-        self._nodes[node].send_signal(signal.SIGCONT)
-
     def view(self, node: str) -> ClusterView | None:
         """Return the parsed output of the fake `crm_mon` on a node."""
         try:
             return parse_crm_mon((self._nodes[node].folder / "crm_mon.xml").read_text())
         except ET.ParseError:
             return None
-
-    def clean_up(self, resource: str, node: str | None = None) -> None:
-        """Clear the resource's failures on one node, or on all nodes."""
-        node_option = [] if node is None else ["--node", node]
-        for state in self._nodes.values():
-            self._apply_request(state, ["--cleanup", "--resource", resource, *node_option])
 
     def wait_until(self, condition: Callable[[], bool], what: str, seconds: float = 30.0) -> float:
         """Wait for the condition that `what` describes, and return the elapsed seconds.

@@ -22,6 +22,8 @@ from tests.support.agent.fake_commands import FakeCommands
 from tests.support.agent.offline_cluster import install_node_files
 from tests.support.agent.random_cibs import VARIATIONS, generate_cluster, render_cib
 
+pytestmark = pytest.mark.nightly
+
 FIRST_SEED = int(os.environ.get("CIB_FIRST_SEED", "0"))
 SEED_COUNT = int(os.environ.get("CIB_SEEDS", "0"))
 DEFAULT_SEEDS = (2, 21, 23, 25, 40, 41, 45, 48, 64, 79)

@@ -17,6 +17,8 @@ from tests.support.agent.offline_cluster import (
     start_all_resources,
 )
 
+pytestmark = pytest.mark.nightly
+
 UNRELATED = [f"d{number}" for number in range(400)]
 FENCE = "<primitive id='fence' class='stonith' type='fence_dummy'/>"
 DB_AFTER_DISK = "<rsc_order id='then' first='disk' then='db'/>"

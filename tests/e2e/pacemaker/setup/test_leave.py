@@ -1,6 +1,6 @@
 """Tests that `setup --leave` undoes `setup`, by running both plans on a CIB file.
 
-crmsh is slow without a cluster, so tests/e2e/cluster/test_setup_constraints.py covers that shell.
+The plans use pcs, because crmsh is slow without a cluster.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The plans of `eip-agent setup`. The tests in tests/e2e/cluster run them on real clusters."""
+"""The plans of `eip-agent setup`. The tests in tests/cluster run some on real clusters."""
 
 from __future__ import annotations
 

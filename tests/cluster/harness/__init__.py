@@ -1,0 +1,18 @@
+"""The harness that runs a scenario on a real Pacemaker cluster, and checks what its client saw.
+
+A *variant* is a kind of cluster, such as nginx without fencing. Its *control* is the same cluster
+with `awseip` or `aws-vpc-move-ip` instead of EIP Arbiter. A *scenario* is a pytest function that
+injects faults and runs commands. A *case* is one scenario on one variant, with its limits.
+
+Each case gets a new cluster, so no case depends on another. Start with these modules:
+
+    scenario    The `scenario` decorator, which declares a case and its limits.
+    variants    The variants, and how each one is started.
+    cluster     The commands, faults and waits that a scenario may use.
+    observer    Records each case, and applies `checks` and `alert_checks` to the record.
+"""
+
+IP_RESOURCE = "eip"
+"""The ID of the Pacemaker resource of the floating IP that the client connects to."""
+MEASUREMENTS_PROPERTY = "measurements"
+"""The property of a test report that has the fields of `Measurements`, and `has_finished`."""

@@ -1,0 +1,89 @@
+"""The network path from a client to the floating IP.
+
+The client has its own network namespace, and sends its packets to the floating IP itself. Its next
+hop is the node that has the IP in the emulated EC2, so a move breaks open connections. The packets
+bypass the rules with which the modes `blackhole` and `refuse` block a node's access to AWS.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import threading
+from pathlib import Path
+
+from tests.cluster.harness import IP_RESOURCE
+from tools.lab.cluster import network
+from tools.lab.cluster.clients import FIRST_HOST_NUMBER, create_namespace
+from tools.lab.cluster.real import RealCluster
+from tools.lab.emulator.journal import Entry, Move, Reroute
+from tools.lab.environment import Environment
+
+_LINK = "client"
+
+
+class ClientNetwork:
+    """A network namespace whose route to the floating IP follows EC2 until `close` is called.
+
+    An overlay IP is reachable only while all of its route tables point to the same node, and that
+    node has added the IP to an interface. Likewise, an Elastic IP on a secondary private IP is
+    reachable only if the node has added that private IP.
+
+    Attributes:
+        address: The floating IP.
+    """
+
+    def __init__(self, environment: Environment, resource: str = IP_RESOURCE) -> None:
+        self._resource = resource
+        self._environment = environment
+        self._lock = threading.Lock()
+        self._namespace = create_namespace()
+        network.connect_client(_LINK, FIRST_HOST_NUMBER, self._namespace.pid)
+        if overlay := environment.world.overlays.get(resource):
+            self.address = overlay.ip
+        else:
+            self.address = environment.world.addresses[resource].public_ip
+            environment.at_boot.append(self._translate_elastic_ip)
+            for node in environment.cluster.nodes:
+                self._translate_elastic_ip(environment.cluster, node)
+        self._target = self.address
+        environment.aws.journal.subscribe(self._on_journal_entry)
+        self._update_route()
+
+    def enter(self) -> None:
+        """Move the calling thread into the namespace. Its future subprocesses inherit that."""
+        with Path(f"/proc/{self._namespace.pid}/ns/net").open("rb") as namespace:
+            if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), 0):
+                raise OSError(ctypes.get_errno(), "Cannot enter the client's network namespace")
+
+    def close(self) -> None:
+        """Remove the namespace and its link."""
+        self._environment.aws.journal.unsubscribe(self._on_journal_entry)
+        with self._lock, self._namespace:
+            network.disconnect_client(_LINK)
+            self._namespace.kill()
+
+    def _translate_elastic_ip(self, cluster: RealCluster, node: str) -> None:
+        """Translate the Elastic IP to the node's private IP, as an internet gateway does."""
+        rule = f"PREROUTING -d {self.address} -j DNAT --to-destination {cluster.address(node)}"
+        cluster.shell(node, f"iptables -w -t nat -A {rule}")
+
+    def _on_journal_entry(self, entry: Entry) -> None:
+        if isinstance(entry, Move | Reroute):  # A subscriber must not block the EC2 API.
+            self._environment.aws.scheduler.run(0, self._update_route)
+
+    def _update_route(self) -> None:
+        world, pid = self._environment.world, self._namespace.pid
+        with self._lock:
+            if self._namespace.poll() is not None:
+                return
+            holder, target = world.holder(self._resource), self.address
+            if holder and self._resource in world.addresses:
+                private_ip = world.get_associated_private_ip(self._resource)
+                if private_ip and private_ip != world.nodes[holder].private_ip:
+                    target = private_ip
+            number = self._environment.cluster.node(holder).number if holder else None
+            for destination in {target, self.address}:
+                network.set_client_route(pid, destination, number)
+            if target != self._target:
+                network.translate_client_traffic(pid, self.address, target)
+                self._target = target

@@ -1,0 +1,1 @@
+"""The services that a variant can run behind the floating IP."""

@@ -1,0 +1,118 @@
+"""Failures of a node, of the service, of the agents and of AWS."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.cluster.harness.cluster import Cluster
+from tests.cluster.harness.scenario import ONE_FENCED_MOVE, ONE_MOVE, KnownDefect, scenario
+
+# This outlasts the longest monitor interval of any IP resource, which is 60 s.
+AWS_OUTAGE_SECONDS = 70
+NO_FALLBACK = KnownDefect("Nothing moves the IP while the arbiter is down", "downtime_seconds")
+
+
+@scenario("reference", in_ci=True, has_control=True, downtime_seconds=14, **ONE_MOVE)
+def test_ip_moves_when_corosync_is_stopped(cluster: Cluster) -> None:
+    cluster.stop_corosync(cluster.active)
+    cluster.wait_until_served(cluster.standby)
+
+
+@scenario("reference", in_ci=True, downtime_seconds=30, **ONE_MOVE)
+@scenario("web", has_control=True, downtime_seconds=30, **ONE_MOVE)
+@scenario("two-ips", "ipv6-only", downtime_seconds=30, **ONE_MOVE)
+@scenario("overlay", has_control=True, downtime_seconds=40, **ONE_MOVE)
+@scenario("three-nodes", downtime_seconds=45, **ONE_MOVE)
+@scenario("postgres", in_ci=True, has_control=True, downtime_seconds=85, **ONE_FENCED_MOVE)
+@scenario("redis", has_control=True, downtime_seconds=100, **ONE_FENCED_MOVE)
+def test_service_fails_over_after_power_loss(cluster: Cluster) -> None:
+    cluster.power_off(cluster.active)
+    cluster.wait_until_served(*(node for node in cluster.nodes if node != cluster.active))
+    assert cluster.fencing.fenced == ([cluster.active] if cluster.fencing.is_enabled else [])
+    with cluster.expect_no_gap():
+        cluster.rejoin()
+        cluster.observe()
+
+
+@scenario("web", downtime_seconds=32, restarts=1)
+@scenario("postgres", downtime_seconds=50, restarts=1)
+def test_service_restarts_in_place_after_crash(cluster: Cluster) -> None:
+    cluster.service.crash(cluster.active)
+    cluster.wait(cluster.count_restarts, "Pacemaker recovers the service")
+    cluster.wait_until_idle()
+    assert cluster.measure_gaps()
+
+
+@scenario("web", "postgres")
+def test_client_notices_nothing_when_all_agents_crash(cluster: Cluster) -> None:
+    for node in cluster.nodes:
+        cluster.kill_agent(node)
+    cluster.observe()
+    for node in cluster.nodes:
+        cluster.start_agent(node)
+    cluster.observe()
+
+
+@scenario("reference", "overlay")
+def test_client_notices_nothing_when_aws_is_unreachable(cluster: Cluster) -> None:
+    cluster.block_aws(*cluster.nodes, mode="refuse")
+    cluster.observe(AWS_OUTAGE_SECONDS)
+    cluster.restore_aws()
+    cluster.observe()
+
+
+@pytest.mark.parametrize("aws_service", ["lambda", "dynamodb"])
+@scenario("web", has_control=True, known_defect=NO_FALLBACK, downtime_seconds=35, **ONE_MOVE)
+@scenario(
+    "postgres", has_control=True, known_defect=NO_FALLBACK, downtime_seconds=90, **ONE_FENCED_MOVE
+)
+def test_service_fails_over_while_arbiter_is_down(cluster: Cluster, aws_service: str) -> None:
+    cluster.fail_aws_service(aws_service)
+    cluster.power_off(cluster.active)
+    cluster.wait_until_served(cluster.standby)
+
+
+@scenario(
+    "redis",
+    has_control=True,
+    known_defect=KnownDefect(
+        "A fenced node that reaches AWS keeps the IP",
+        "downtime_seconds",
+        may_also_fail=["down_opens"],
+    ),
+    downtime_seconds=70,
+    **ONE_FENCED_MOVE,
+)
+def test_ip_leaves_fenced_node_that_stays_powered_on(cluster: Cluster) -> None:
+    cluster.fencing.use_network_fencing(survivor=cluster.standby)
+    cluster.block_clients(cluster.active)
+    cluster.partition(cluster.active)
+    cluster.wait_until_served(cluster.standby)
+    cluster.power_off(cluster.active)
+
+
+@scenario("three-nodes", downtime_seconds=45, **ONE_MOVE)
+def test_replaced_instance_can_take_over_again(cluster: Cluster) -> None:
+    cluster.power_off(cluster.active)
+    cluster.world.replace(cluster.active)
+    cluster.wait_until_served()
+    with cluster.expect_no_gap():
+        cluster.rejoin()
+        cluster.wait_until_ready()
+
+
+@scenario("reference", downtime_seconds=90, restarts=2)
+def test_cloned_instance_never_gets_the_ip(cluster: Cluster) -> None:
+    """The clone has the standby node's disk, name and tags, but has never joined the cluster."""
+    clone = cluster.standby
+    cluster.power_off(clone)
+    cluster.partition(clone)
+    cluster.world.replace(clone)
+    cluster.machines.power_on(clone)
+    cluster.observe()
+    cluster.power_off(cluster.active)
+    cluster.run("crm_resource --cleanup", clone)
+    cluster.observe(30)
+    assert cluster.world.holder() == cluster.active
+    cluster.power_off(clone)
+    cluster.machines.power_on(cluster.active)

@@ -1,0 +1,76 @@
+"""A running cluster joins, switches over and leaves, with the commands in docs/migrate.md."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from xml.etree import ElementTree as ET
+
+from tests.cluster.harness import IP_RESOURCE
+from tests.cluster.harness.cluster import Cluster
+from tests.cluster.harness.scenario import scenario
+from tools.lab.deployment import CLUSTER_ID
+
+
+def join(cluster: Cluster) -> None:
+    """Run `eip-arbiter join`, and paste the command that it prints on each node."""
+    nodes = [f"--node={node.instance_id}" for node in cluster.world.nodes.values()]
+    address = f"--address={cluster.client.network.address}", f"--resource={IP_RESOURCE}"
+    process = cluster.run_cli("join", CLUSTER_ID, *address, *nodes, "--yes", "--json")
+    assert process.returncode == 0
+    for node in cluster.nodes:
+        cluster.machines.shell(node, json.loads(process.stdout)["line"])
+        # The nodes do not run systemd, so the installer skips these two steps.
+        cluster.run("systemctl enable eip-agent.service", node)
+        cluster.start_agent(node)
+
+
+def leave(cluster: Cluster) -> None:
+    cluster.has_arbiter = False
+    for node in (cluster.active, cluster.standby):
+        cluster.run("eip-agent setup --leave --yes", node)
+    cluster.wait(lambda: not cluster.run_cli("leave", CLUSTER_ID, "--yes").returncode, "it leaves")
+    cluster.wait_until_ready()
+
+
+def read_configuration(cluster: Cluster) -> list[str]:
+    xml = cluster.run("cibadmin --query --scope configuration")
+    return list(describe(ET.fromstring(xml)))  # noqa: S314 - from the lab's own CIB
+
+
+def describe(element: ET.Element, indent: str = "") -> Iterator[str]:
+    """Yield a line for each element that has an effect."""
+    is_container = element.tag in ("meta_attributes", "instance_attributes") or not element.attrib
+    is_empty = is_container and not len(element) and "id-ref" not in element.attrib
+    # Pacemaker's tools set this property whenever they erase a resource's history.
+    if not is_empty and element.get("name") != "last-lrm-refresh":
+        yield f"{indent}{element.tag} {dict(sorted(element.items()))}"
+        for child in element:
+            yield from describe(child, f"{indent}  ")
+
+
+@scenario("web", migrates_from="awseip", downtime_seconds=50, moves=2, restarts=2)
+@scenario("overlay", migrates_from="aws-vpc-move-ip", downtime_seconds=130, moves=2, restarts=2)
+@scenario("reference", migrates_from="eip", in_ci=True, downtime_seconds=16, moves=2, restarts=2)
+def test_cluster_joins_and_leaves_without_a_gap(cluster: Cluster) -> None:
+    configuration = read_configuration(cluster)
+    with cluster.expect_no_gap():
+        join(cluster)
+        cluster.run_setup(cluster.active)
+        cluster.wait_until_ready()
+        assert cluster.run_cli("doctor", CLUSTER_ID).returncode == 0
+        for node in cluster.nodes:
+            cluster.run("eip-agent doctor", node)
+
+    cluster.switch_over()
+    cluster.wait_until_unbanned()
+    cluster.wait_until_ready()
+
+    with cluster.expect_no_gap():
+        leave(cluster)
+    assert read_configuration(cluster) == configuration
+    tags = cluster.aws.client("ec2").describe_tags()["Tags"]
+    assert [tag for tag in tags if tag["Key"].startswith("eip-arbiter:")] == []
+
+    # The restored resource agent moves the IP again.
+    cluster.switch_over()

@@ -1,0 +1,122 @@
+"""Partitions, and what the client sees when they merge or when a node dies during one.
+
+Pacemaker prefers n1 if a resource is active on multiple nodes, so n2 has the IP at each merge.
+"""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.cluster.harness import IP_RESOURCE
+from tests.cluster.harness.cluster import Cluster
+from tests.cluster.harness.scenario import ONE_MOVE, scenario
+
+# Longer than the monitor interval of `awseip`, whose two instances then compete for the IP.
+PARTITION_SECONDS = 25
+# Corosync detects a partition after 3 s, and Pacemaker reacts about 4 s later.
+SHORT_PARTITION_SECONDS = 8
+
+
+def partition_until_cluster_reacts(cluster: Cluster) -> None:
+    """Disconnect the standby node, and wait until it is fenced or tries to start the IP."""
+    cluster.partition(cluster.standby)
+    if cluster.fencing.is_enabled:
+        cluster.wait(lambda: cluster.fencing.fenced, "a node is fenced")
+    else:
+        cluster.wait_for_log(f"execution of start operation for {IP_RESOURCE} on {cluster.standby}")
+
+
+def merge(cluster: Cluster, dc: str = "") -> None:
+    """End the partition, and observe the merged cluster. `dc` must be its DC, if given."""
+    cluster.rejoin()
+    cluster.observe()
+    view = cluster.machines.view(cluster.active)
+    assert view
+    assert dc in ("", view.dc), "The other node has won the election"
+
+
+@scenario("web", has_control=True, active_node="n2")
+@scenario("postgres", has_control=True, fenced_nodes=1)
+def test_client_notices_nothing_of_partition_and_merge(cluster: Cluster) -> None:
+    partition_until_cluster_reacts(cluster)
+    cluster.observe(PARTITION_SECONDS)
+    merge(cluster)
+
+
+@pytest.mark.parametrize("dc", ["n1", "n2"])
+@scenario("web", active_node="n2")
+def test_client_notices_nothing_of_merge_while_dynamodb_is_down(cluster: Cluster, dc: str) -> None:
+    cluster.pacemaker.favor_in_elections(dc)
+    cluster.fail_aws_service("dynamodb")
+    partition_until_cluster_reacts(cluster)
+    cluster.observe(5)
+    merge(cluster, dc)
+    # A start of the IP that was waiting at the merge times out after 60 s.
+    cluster.observe(45)
+
+
+@scenario("postgres", fenced_nodes=1)
+def test_client_notices_nothing_of_fencing_while_dynamodb_is_down(cluster: Cluster) -> None:
+    cluster.fail_aws_service("dynamodb")
+    partition_until_cluster_reacts(cluster)
+    merge(cluster)
+
+
+@scenario("web", in_ci=True, active_node="n2")
+def test_client_notices_nothing_of_short_partition(cluster: Cluster) -> None:
+    cluster.partition(cluster.standby)
+    cluster.observe(SHORT_PARTITION_SECONDS)
+    merge(cluster)
+
+
+@scenario("web", active_node="n2")
+def test_client_notices_nothing_of_short_partition_without_aws(cluster: Cluster) -> None:
+    cluster.block_aws(*cluster.nodes)
+    cluster.partition(cluster.standby)
+    cluster.observe(SHORT_PARTITION_SECONDS)
+    merge(cluster)
+    cluster.observe(45)
+
+
+@pytest.mark.parametrize("dc", ["n1", "n2"])
+@scenario("web", downtime_seconds=14, **ONE_MOVE)
+def test_isolated_active_node_rejoins_without_a_gap(cluster: Cluster, dc: str) -> None:
+    cluster.pacemaker.favor_in_elections(dc)
+    cluster.block_aws(cluster.active)
+    cluster.partition(cluster.active)
+    cluster.wait_until_served(cluster.standby)
+    with cluster.expect_no_gap():
+        cluster.observe(2)
+        cluster.block_aws(cluster.standby)
+        merge(cluster, dc)
+    assert cluster.list_service_nodes() == [cluster.standby]
+
+
+# Without a group, the service may restart once at the merge.
+@scenario("overlay", downtime_seconds=50, moves=1, restarts=2)
+# The isolated primary accepts writes until it is fenced, and replication is asynchronous.
+@scenario("postgres", downtime_seconds=35, lost_writes=600, fenced_nodes=1, **ONE_MOVE)
+def test_standby_node_takes_over_from_isolated_active_node(cluster: Cluster) -> None:
+    cluster.block_aws(cluster.active)
+    cluster.partition(cluster.active)
+    cluster.wait_until_served(cluster.standby)
+    merge(cluster)
+    cluster.wait_until_served(cluster.standby)
+
+
+@scenario("web", has_control=True, downtime_seconds=42, **ONE_MOVE)
+def test_service_fails_over_after_partition_and_power_loss(cluster: Cluster) -> None:
+    cluster.partition(cluster.standby)
+    cluster.wait_for_log(f"Result of start operation for {IP_RESOURCE} on {cluster.standby}")
+    cluster.power_off(cluster.active)
+    cluster.wait_until_served(cluster.standby)
+
+
+@scenario(
+    "postgres", has_control=True, downtime_seconds=75, lost_writes=70, fenced_nodes=1, **ONE_MOVE
+)
+def test_replica_takes_over_after_partition_and_power_loss(cluster: Cluster) -> None:
+    cluster.partition(cluster.standby)
+    cluster.observe(5)  # The primary has not yet noticed the partition, so it fences no node.
+    cluster.power_off(cluster.active)
+    cluster.wait_until_served(cluster.standby)

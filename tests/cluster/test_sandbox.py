@@ -1,0 +1,108 @@
+"""Tests that a sandbox leaves nothing on the host, regardless of how it exits."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import pytest
+
+from tests import ROOT
+from tools.lab.cluster import sandbox
+
+pytestmark = pytest.mark.nightly
+
+SANDBOX_COMMAND = [sys.executable, "-m", "tools.lab.cluster.sandbox"]
+BOOT_NODES_SCRIPT = """
+import time
+from tools.lab.cluster.real import RealCluster
+cluster = RealCluster(2)
+for name in cluster.nodes:
+    cluster.node(name).boot()
+    cluster.spawn(name, ["sleep", "600"], log="sleep")
+print("ready", flush=True)
+time.sleep(600)
+"""
+
+
+def test_missing_programs_are_reported_by_debian_package(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("shutil.which", lambda *_, **__: None)
+    missing = sandbox.find_missing_requirements()
+    assert "Debian package corosync" in missing
+    assert "Debian package util-linux" in missing
+
+
+def test_package_list_includes_the_cluster_programs() -> None:
+    assert {"pacemaker", "corosync", "pcs", "awscli"} <= set(sandbox.list_debian_packages())
+
+
+@pytest.mark.real_cluster(outside=True)
+@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM, signal.SIGINT])
+def test_sandbox_leaves_nothing_behind_after_a_signal(number: signal.Signals) -> None:
+    before = _read_host_state()
+    root = subprocess.Popen(
+        [*SANDBOX_COMMAND, sys.executable, "-c", BOOT_NODES_SCRIPT],
+        stdout=subprocess.PIPE,
+        stdin=subprocess.DEVNULL,
+        cwd=ROOT,
+        start_new_session=True,
+    )
+    assert root.stdout is not None
+    assert root.stdout.readline() == b"ready\n"
+    pids = _list_process_tree(root.pid)
+    assert len(pids) >= 2 * 3 + 2, "the command and both nodes must be running"
+    assert _read_host_state() == before, "a running sandbox must not change the host"
+    if number == signal.SIGINT:
+        os.killpg(root.pid, number)  # A terminal sends Ctrl-C to the whole process group.
+    else:
+        root.send_signal(number)
+    root.wait(15)
+    root.stdout.close()
+    deadline = time.monotonic() + 5
+    while time.monotonic() < deadline and any(map(_is_alive, pids)):
+        time.sleep(0.02)
+    assert not [pid for pid in pids if _is_alive(pid)]
+    assert _read_host_state() == before
+    assert not sandbox.STATE.exists()
+
+
+@pytest.mark.real_cluster(outside=True)
+@pytest.mark.parametrize("code", [0, 7])
+def test_sandbox_returns_the_exit_code_of_the_command(code: int) -> None:
+    result = subprocess.run([*SANDBOX_COMMAND, "sh", "-c", f"exit {code}"], cwd=ROOT, check=False)
+    assert result.returncode == code
+
+
+def _read_host_state() -> tuple[list[str], str, list[str]]:
+    """Return the host's network interfaces, mounts and entries in /run."""
+    interfaces = sorted(path.name for path in Path("/sys/class/net").iterdir())
+    mounts = Path("/proc/self/mountinfo").read_text()
+    return interfaces, mounts, sorted(path.name for path in Path("/run").iterdir())
+
+
+def _list_process_tree(root: int) -> list[int]:
+    pids, parents = [root], {}
+    for path in Path("/proc").iterdir():
+        if path.name.isdigit() and (stat := _read_stat(int(path.name))):
+            parents[int(path.name)] = int(stat[1])
+    for pid in pids:  # The loop also visits the children that it appends.
+        pids += [child for child, parent in parents.items() if parent == pid]
+    return pids
+
+
+def _is_alive(pid: int) -> bool:
+    stat = _read_stat(pid)
+    return stat is not None and stat[0] != "Z"
+
+
+def _read_stat(pid: int) -> list[str] | None:
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2].split()
+    except OSError:
+        return None

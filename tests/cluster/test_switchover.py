@@ -1,0 +1,316 @@
+"""Planned moves, and the rules in docs/internals/switchover.md that keep them safe.
+
+A docstring names the rule that a scenario tests, or the simpler rule that would fail it.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from tests.cluster.harness import IP_RESOURCE
+from tests.cluster.harness.cluster import Cluster
+from tests.cluster.harness.scenario import ONE_MOVE, KnownDefect, scenario
+from tests.cluster.harness.services.postgres import Postgres
+from tests.cluster.harness.services.redis import Redis
+from tests.cluster.harness.services.web import PORT, SLOW_AGENT, SlowService
+from tools.lab.deployment import CLUSTER_ID
+
+MIN_UNREPLICATED_ROWS = 20
+# This is longer than the agents' report interval of 10 s, so any periodic change of the CIB would
+# abort the transition during the demotion.
+DEMOTION_SECONDS = 12
+
+
+def begin_slow_switchover(cluster: Cluster, stop_seconds: float) -> None:
+    """Request a switchover, and return while the service is stopping on the active node."""
+    cluster.get_service(SlowService).set_delay(cluster.active, "stop", stop_seconds)
+    assert cluster.request_move("--no-wait").returncode == 0
+    cluster.wait(lambda: not cluster.service.is_active(cluster.active), "the stop has begun")
+
+
+def cancel(cluster: Cluster) -> None:
+    process = cluster.run_cli("cancel", CLUSTER_ID, f"--resource={IP_RESOURCE}", "--yes")
+    assert process.returncode == 0
+
+
+def abort_transition(cluster: Cluster) -> None:
+    """Change a node attribute, as other software on a node might."""
+    cluster.run("attrd_updater --name other --update 1")
+
+
+def move_with_pacemaker(cluster: Cluster) -> None:
+    # A preference alone cannot overcome infinite stickiness, so --force also adds a ban.
+    option = "--promoted" if cluster.service.is_promotable else "--force"
+    resource = cluster.service.top_resource
+    cluster.run(f"crm_resource --move --resource {resource} --node {cluster.standby} {option}")
+
+
+def clear_move(cluster: Cluster) -> None:
+    cluster.run(f"crm_resource --clear --resource {cluster.service.top_resource}")
+
+
+def stall_replica(cluster: Cluster) -> None:
+    """Stall replication, and wait until a promotion of the replica would lose rows."""
+    cluster.get_service(Postgres).stall_replication(cluster.standby)
+    cluster.wait(
+        lambda: len(cluster.find_missing_writes(cluster.standby) or ()) >= MIN_UNREPLICATED_ROWS,
+        "the replica lacks acknowledged rows",
+    )
+
+
+def wait_for_demotion(cluster: Cluster) -> None:
+    cluster.wait_for_log("Requesting local execution of demote")
+    cluster.wait(lambda: not cluster.service.is_active(cluster.active), "the primary shuts down")
+
+
+def finish_demotion(cluster: Cluster, seconds: float = DEMOTION_SECONDS) -> None:
+    """Let the primary wait for its stalled replica, and then end the wait as a timeout would."""
+    cluster.observe(seconds)
+    assert len(cluster.find_missing_writes(cluster.standby) or ()) >= MIN_UNREPLICATED_ROWS
+    cluster.get_service(Postgres).disconnect_replicas(cluster.active)
+
+
+def expect_refused_promotion(cluster: Cluster) -> None:
+    """Expect PAF to refuse the replica, and Pacemaker to promote the old primary again."""
+    cluster.wait(cluster.count_restarts, "a node is promoted")
+    # While an administrator's preference exists, each new transition demotes the old primary again.
+    clear_move(cluster)
+    cluster.wait_until_unbanned()
+    cluster.wait_until_served()
+    assert not cluster.find_missing_writes(str(cluster.client.get_serving_node()))
+    assert cluster.list_service_nodes() == [cluster.active]
+
+
+# Moves of a healthy service
+
+
+@scenario("web", has_control=True, downtime_seconds=16, **ONE_MOVE)
+@scenario("overlay", in_ci=True, has_control=True, downtime_seconds=36, **ONE_MOVE)
+@scenario("postgres", has_control=True, downtime_seconds=20, **ONE_MOVE)
+@scenario("redis", has_control=True, downtime_seconds=32, **ONE_MOVE)
+def test_switchover_moves_service_with_one_gap(cluster: Cluster) -> None:
+    """Fails with "use a preference", because `web` has infinite stickiness."""
+    cluster.switch_over()
+    if cluster.has_arbiter:
+        cluster.wait_until_unbanned()
+        assert len(cluster.measure_gaps()) == 1
+
+
+@scenario("web", downtime_seconds=16, **ONE_MOVE)
+@scenario("postgres", downtime_seconds=20, **ONE_MOVE)
+def test_ip_follows_move_by_pacemaker(cluster: Cluster) -> None:
+    move_with_pacemaker(cluster)
+    cluster.wait_until_served(cluster.standby)
+    cluster.wait_until_idle()
+    clear_move(cluster)
+
+
+@scenario("web", downtime_seconds=16, **ONE_MOVE)
+@scenario("postgres", downtime_seconds=20, **ONE_MOVE)
+def test_forced_failover_moves_service_to_banned_node(cluster: Cluster) -> None:
+    cluster.ban(cluster.standby)
+    assert cluster.request_move("--force", command="failover").returncode == 0
+    cluster.wait_until_served(cluster.standby)
+    cluster.wait_until_unbanned()
+
+
+@scenario("two-ips", downtime_seconds=28, **ONE_MOVE)
+def test_probe_measures_the_gap_that_the_client_sees(cluster: Cluster) -> None:
+    cluster.get_service(SlowService).set_delay(cluster.standby, "start", 5)
+    with ThreadPoolExecutor(1, initializer=cluster.client.network.enter) as client_network:
+        process = client_network.submit(cluster.request_move, f"--probe={PORT}", "--json").result()
+    assert process.returncode == 0
+    cluster.wait_until_served(cluster.standby)
+    probe_gap = json.loads(process.stdout)["probe"]["longest_gap_seconds"]
+    assert cluster.measure_gaps() == [pytest.approx(probe_gap, abs=0.5)]
+
+
+# Rule 1: A move begins with one CIB change.
+
+
+@scenario("two-ips", in_ci=True, downtime_seconds=52, **ONE_MOVE)
+def test_move_changes_configuration_twice_even_if_agent_restarts(cluster: Cluster) -> None:
+    begin_slow_switchover(cluster, stop_seconds=15)
+    cluster.observe(8)  # Give both the first agent and its successor time to renew the ban.
+    cluster.kill_agent(cluster.standby)
+    cluster.start_agent(cluster.standby)
+    cluster.wait_until_served(cluster.standby)
+    cluster.wait_until_unbanned()
+    assert cluster.pacemaker.count_configuration_changes() == len(["add ban", "remove ban"])
+
+
+@scenario("web", downtime_seconds=16, **ONE_MOVE)
+def test_move_removes_preference_of_earlier_manual_move(cluster: Cluster) -> None:
+    preference = "cli-prefer-website"
+    cluster.run(f"pcs constraint location add {preference} website {cluster.active} INFINITY")
+    cluster.switch_over()
+    cluster.wait_until_unbanned()
+    assert preference not in cluster.run("pcs constraint --full")
+
+
+@scenario("three-nodes", downtime_seconds=34, **ONE_MOVE)
+def test_move_bans_only_the_promoted_role_of_a_clone(cluster: Cluster) -> None:
+    cluster.switch_over()
+    cluster.wait_until_unbanned()
+    assert not cluster.pacemaker.count_operations("stop", "db")
+
+
+@scenario("postgres", downtime_seconds=70, moves=2, restarts=1)
+def test_refused_promotion_is_not_retried_without_agents(cluster: Cluster) -> None:
+    stall_replica(cluster)
+    cluster.request_move("--no-wait")
+    wait_for_demotion(cluster)
+    for node in cluster.nodes:
+        cluster.kill_agent(node)
+    finish_demotion(cluster)
+    cluster.wait_for_log(f"Result of start operation for db on {cluster.standby}")
+    cluster.wait_until_idle()
+    # A new transition has no demotion, so PAF would not check a second promotion of the target.
+    abort_transition(cluster)
+    cluster.observe(2)
+    cluster.wait_until_idle()
+    for node in cluster.nodes:
+        cluster.start_agent(node)
+    expect_refused_promotion(cluster)
+
+
+@scenario("two-ips", downtime_seconds=66, **ONE_MOVE)
+def test_move_survives_aborted_transition_during_slow_stop(cluster: Cluster) -> None:
+    """Fails with "use one ban of 10 s, and never renew it"."""
+    begin_slow_switchover(cluster, stop_seconds=25)
+    abort_transition(cluster)
+    cluster.wait_until_served(cluster.standby)
+    cluster.wait_until_unbanned()
+
+
+# Rule 2: Any node's agent removes the ban.
+
+
+@scenario("two-ips", downtime_seconds=34, restarts=1)
+def test_service_returns_if_target_dies(cluster: Cluster) -> None:
+    """Fails with "only the target removes the ban"."""
+    begin_slow_switchover(cluster, stop_seconds=8)
+    cluster.power_off(cluster.standby)
+    cluster.wait_until_served(cluster.active)
+    with cluster.expect_no_gap():
+        cluster.rejoin()
+        cluster.wait_until_unbanned()
+
+
+@scenario("two-ips", downtime_seconds=24, moves=2, restarts=1)
+def test_service_returns_if_start_fails_on_target(cluster: Cluster) -> None:
+    cluster.get_service(SlowService).break_start(cluster.standby)
+    process = cluster.request_move()
+    assert process.returncode == 1
+    assert "app failed" in process.stdout + process.stderr
+    cluster.wait_until_served(cluster.active)
+    cluster.wait_until_unbanned()
+
+
+@scenario("two-ips", downtime_seconds=62, restarts=1)
+def test_service_returns_if_target_loses_aws(cluster: Cluster) -> None:
+    """Fails with "remove the ban only when idle, failed or canceled"."""
+    begin_slow_switchover(cluster, stop_seconds=25)
+    cluster.block_aws(*cluster.nodes)
+    cluster.wait_until_served(cluster.active)
+
+
+@scenario("two-ips", downtime_seconds=42, restarts=1)
+def test_canceled_move_does_not_complete(cluster: Cluster) -> None:
+    """Fails with "never write during a transition"."""
+    begin_slow_switchover(cluster, stop_seconds=15)
+    cancel(cluster)
+    cluster.wait_until_served(cluster.active)
+    cluster.wait_until_unbanned()
+
+
+@scenario("two-ips", downtime_seconds=36, **ONE_MOVE)
+def test_move_begins_in_cluster_that_is_never_idle(cluster: Cluster) -> None:
+    """Fails with "never write during a transition"."""
+    for node in cluster.nodes:
+        cluster.get_service(SlowService).break_start(node, "loop")
+    cluster.run("crm_attribute --name start-failure-is-fatal --update false")
+    cluster.run(f"pcs resource create loop {SLOW_AGENT} delay=3 meta migration-threshold=0")
+    assert cluster.request_move().returncode == 0
+    cluster.wait_until_served(cluster.standby)
+
+
+# Rule 3: With a promotable clone, the agent changes the CIB only when the DC is idle.
+
+
+@scenario("postgres", in_ci=True, downtime_seconds=60, moves=2, restarts=1)
+def test_switchover_to_stalled_replica_loses_no_write(cluster: Cluster) -> None:
+    stall_replica(cluster)
+    with ThreadPoolExecutor(1) as terminal:
+        cli = terminal.submit(cluster.request_move)
+        wait_for_demotion(cluster)
+        finish_demotion(cluster)
+    expect_refused_promotion(cluster)
+    assert cli.result().returncode == 1
+    assert re.search(r"\bdb\b.*fail", cli.result().stdout + cli.result().stderr)
+
+
+@scenario("postgres", downtime_seconds=60, moves=2, restarts=1)
+def test_canceled_switchover_to_stalled_replica_loses_no_write(cluster: Cluster) -> None:
+    """Fails with "a cancel removes the ban immediately"."""
+    stall_replica(cluster)
+    cluster.request_move("--no-wait")
+    wait_for_demotion(cluster)
+    cancel(cluster)
+    finish_demotion(cluster)
+    expect_refused_promotion(cluster)
+
+
+@scenario("postgres", downtime_seconds=120, moves=2, restarts=1)
+def test_manual_move_to_stalled_replica_loses_no_write_if_primary_loses_aws(
+    cluster: Cluster,
+) -> None:
+    stall_replica(cluster)
+    move_with_pacemaker(cluster)
+    wait_for_demotion(cluster)
+    cluster.block_aws(cluster.active, mode="refuse")
+    finish_demotion(cluster, seconds=30)  # By then, the agent wants to record that in the CIB.
+    cluster.restore_aws()
+    expect_refused_promotion(cluster)
+
+
+# Rule 4: An IP that follows a promoted instance starts after the promotion.
+
+
+@scenario("postgres", downtime_seconds=130, moves=2, restarts=1)
+def test_switchover_to_stalled_replica_loses_no_write_if_target_loses_aws(cluster: Cluster) -> None:
+    stall_replica(cluster)
+    cluster.request_move("--no-wait")
+    cluster.wait_for_log("Actions: Demote")
+    cluster.block_aws(cluster.standby)
+    wait_for_demotion(cluster)
+    finish_demotion(cluster, seconds=35)  # Without the order, the IP's start has failed by then.
+    expect_refused_promotion(cluster)
+
+
+# A crash during a move
+
+
+@scenario(
+    "redis",
+    has_control=True,
+    known_defect=KnownDefect("Stopping the IP's resource does not keep clients out", "lost_writes"),
+    downtime_seconds=80,
+    moves=2,  # After the ban has ended, Pacemaker can promote the old primary again.
+    restarts=2,
+)
+def test_crash_of_primary_during_switchover_loses_no_write(cluster: Cluster) -> None:
+    """Pacemaker restarts the old primary, which accepts writes until its agent demotes it."""
+    cluster.get_service(Redis).delay_resource_agent(cluster.active, seconds=0.5)
+    if cluster.has_arbiter:
+        cluster.request_move("--no-wait")
+    else:
+        cluster.ban(cluster.active)
+    cluster.wait_for_log("Requesting local execution of demote")
+    cluster.service.crash(cluster.active)
+    cluster.wait_until_served(cluster.standby)
+    cluster.wait_until_idle()

@@ -1,0 +1,72 @@
+"""The benchmarks on real clusters, each of which repeats scenarios from tests/cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from tests.cluster.harness import MEASUREMENTS_PROPERTY
+from tools.bench import store
+from tools.bench.downtime_tables import SOLUTIONS
+from tools.bench.pytest_runner import run_test
+
+FOOTPRINT_NODE_ID = (
+    "tests/cluster/test_footprint.py::test_idle_agents_keep_running_and_are_measured[reference]"
+)
+_VARIANT_BY_SERVICE = {"nginx": "web", "postgres": "postgres"}
+_OUTAGE_TEST = "test_failover.py::test_service_fails_over_while_arbiter_is_down"
+# The variant replaces the braces.
+_TEST_BY_CASE = {
+    "switchover": "test_switchover.py::test_switchover_moves_service_with_one_gap[{}]",
+    "power-loss": "test_failover.py::test_service_fails_over_after_power_loss[{}]",
+    "partition": "test_partitions.py::test_client_notices_nothing_of_partition_and_merge[{}]",
+    "partition-power-loss": (
+        "test_partitions.py::test_service_fails_over_after_partition_and_power_loss[{}]"
+    ),
+    "lambda-outage": _OUTAGE_TEST + "[{}-lambda]",
+    "dynamodb-outage": _OUTAGE_TEST + "[{}-dynamodb]",
+}
+_TESTS_BY_SERVICE = {
+    "nginx": _TEST_BY_CASE,
+    "postgres": {
+        **_TEST_BY_CASE,
+        "partition-power-loss": (
+            "test_partitions.py::test_replica_takes_over_after_partition_and_power_loss[{}]"
+        ),
+    },
+}
+
+
+def get_node_id(service: str, case: str, solution: str) -> str:
+    """Return the pytest node ID of the test that measures one cell of the downtime table."""
+    variant = _VARIANT_BY_SERVICE[service] + ("-control" if solution == "awseip" else "")
+    return f"tests/cluster/{_TESTS_BY_SERVICE[service][case].format(variant)}"
+
+
+def convert_to_run(properties: Mapping[str, Any]) -> dict[str, Any] | None:
+    """Return the run that the results file stores for a test's properties, or None if it failed."""
+    if MEASUREMENTS_PROPERTY not in properties:
+        return None
+    run = {
+        key: value for key, value in properties[MEASUREMENTS_PROPERTY].items() if value is not None
+    }
+    # A scenario that is ended at its downtime limit has properties only as an expected failure.
+    return run if run.pop("has_finished") else run | {"failed_over": "no"}
+
+
+def measure_downtime(file: Path, service: str, case: str, solution: str, count: int) -> bool:
+    """Repeat a case, save the results after each run, and return True if every run succeeded."""
+    node_id, runs = get_node_id(service, case, solution), []
+    for number in range(1, count + 1):
+        print(f"Run {number} of {count}: {node_id}", flush=True)
+        runs.append(convert_to_run(run_test(node_id)))
+        store.save_case(file, service, case, SOLUTIONS[solution], runs)
+    return None not in runs
+
+
+def measure_footprint(file: Path) -> bool:
+    """Measure the idle agents once. Save the result and return True if the run succeeded."""
+    if footprint := run_test(FOOTPRINT_NODE_ID).get("footprint"):
+        store.save(file, "agent", footprint)
+    return bool(footprint)
