@@ -37,7 +37,7 @@ def _is_in(path: Path, folders: tuple[str, ...]) -> bool:
 
 
 def _is_mostly_waiting(item: pytest.Item) -> bool:
-    return _is_in(item.path, ("integration/agent",))
+    return _is_in(item.path, ("integration/agent", "e2e/agent"))
 
 
 def pytest_configure(config: pytest.Config) -> None:

@@ -11,7 +11,7 @@ import pytest
 from botocore.client import BaseClient
 from eip_arbiter_cli.client import ExitCode
 
-from tests.integration.cli.test_onboarding import (
+from tests.e2e.cli.test_onboarding import (
     BUCKET,
     assert_installers_expire,
     ec2,

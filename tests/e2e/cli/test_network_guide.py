@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
+from tests.e2e.cli.test_onboarding import ec2, fake_installer, join_args, reset_setup  # noqa: F401
 from tests.e2e.docs.pages import Block, read_blocks
-from tests.integration.cli.test_onboarding import ec2, fake_installer, join_args, reset_setup  # noqa: F401
 from tests.support.cli_fixtures import Run
 from tests.support.cluster_driver import Cluster
 from tests.support.prerequisites import require

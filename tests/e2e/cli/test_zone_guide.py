@@ -12,8 +12,8 @@ import time
 import pytest
 
 from tests import ROOT
+from tests.e2e.cli.test_commands import make_healthy
 from tests.e2e.docs.pages import read_blocks
-from tests.integration.cli.test_commands import make_healthy
 from tests.support.cluster_driver import Cluster
 from tests.support.prerequisites import require
 from tests.support.stack_fixtures import NewCluster

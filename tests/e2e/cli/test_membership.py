@@ -10,7 +10,7 @@ from botocore.client import BaseClient
 from eip_arbiter_cli.account import index_interfaces
 from eip_arbiter_cli.client import ExitCode
 
-from tests.integration.cli.test_onboarding import (
+from tests.e2e.cli.test_onboarding import (
     VIP,
     ec2,
     fake_installer,

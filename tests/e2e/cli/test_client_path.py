@@ -8,8 +8,8 @@ import pytest
 from eip_arbiter_cli.client import ExitCode
 from eip_arbiter_cli.network import _check_internet_route
 
-from tests.integration.cli.test_commands import make_healthy
-from tests.integration.cli.test_onboarding import VIP, ec2, fake_installer, join_args, reset_setup  # noqa: F401
+from tests.e2e.cli.test_commands import make_healthy
+from tests.e2e.cli.test_onboarding import VIP, ec2, fake_installer, join_args, reset_setup  # noqa: F401
 from tests.support.cli_fixtures import Run
 from tests.support.cluster_driver import Cluster
 from tests.support.stack_fixtures import NewCluster, enable_overlay_ips

@@ -17,7 +17,7 @@ from eip_arbiter_cli import moves, probe
 from eip_arbiter_cli.client import CommandError, ControlPlane, ExitCode
 from eip_arbiter_cli.probe import Probe
 
-from tests.integration.cli.test_commands import make_healthy
+from tests.e2e.cli.test_commands import make_healthy
 from tests.support.cli_fixtures import CliResult, Run
 from tests.support.cluster_driver import Cluster
 
