@@ -8,7 +8,7 @@ protocols are real. Moto provides DynamoDB, EC2, IAM, SQS, SNS and CloudWatch in
 corrections. This package implements CloudFormation, EventBridge delivery, the Lambda control plane,
 and small fakes of S3 and Systems Manager. Unsupported operations return an error.
 
-Signatures are never verified. The only permissions that are evaluated from policies are those for
-moving an Elastic IP and for using the key of an encrypted topic. See
+Only the age of a signature is verified. The only permissions that are evaluated from policies are
+those for moving an Elastic IP and for using the key of an encrypted topic. See
 `docs/internals/aws-assumptions.md` for the other differences from AWS.
 """

@@ -205,7 +205,7 @@ class AwsEmulator:
         return client
 
     def credentials(self, principal: str) -> tuple[str, str]:
-        """Return a principal's access key ID and secret key. Signatures are not verified."""
+        """Return a principal's access key ID and secret key. The secret is never verified."""
         return access_key_id(principal), f"no-secret-of-{principal}"
 
     def _get_principal_arn(self, principal: str) -> str:

@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING
 
 from tools.lab.emulator.faults import FaultSwitch
 from tools.lab.emulator.journal import Call, Journal
+from tools.lab.emulator.signatures import verify_signature_age
 from tools.lab.emulator.wire import (
     Reply,
     Request,
@@ -134,6 +135,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         reply: Reply | None
         try:
             request = parse_request(self.command, self.path, headers, body)
+            verify_signature_age(request, wall)
             reply, outcome = self._dispatch_with_faults(request)
         except WireError as error:
             protocol = request.protocol if request else guess_protocol(headers)
