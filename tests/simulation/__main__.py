@@ -3,6 +3,8 @@
 If a seed violates an invariant, the command exits with status 1. It then reduces the lowest failing
 seed to as few faults as possible, and prints those faults and the timeline that led to the
 violation.
+
+A run of 500 seeds or more also fails if one of the checks could not have failed in any seed.
 """
 
 # ruff: noqa: T201 - this is a command-line tool
@@ -20,6 +22,14 @@ from tests.simulation.setups import Setup, make_setup
 from tests.simulation.shrink import shrink
 from tests.simulation.summary import Summary, write_json
 from tests.simulation.world import GC_THRESHOLDS, Result, run
+
+LONG_RUN_SEEDS = 500
+"""A run of this many seeds must apply every check.
+
+Only about 2% of the seeds have unverified instances. A check that needs them is missed by chance in
+fewer than one of 20,000 such runs. If the summary shows that a check is rarer than that, add a
+fault or a setup that exercises it.
+"""
 
 PROGRESS_SECONDS = 10.0
 SEEDS_PER_TASK = 8
@@ -75,8 +85,11 @@ def run_and_summarize(arguments: argparse.Namespace) -> int:
     print("\n".join(summary.lines()))
     if arguments.json:
         write_json(arguments.json, summary.as_json())
+    unapplied = summary.list_unapplied_checks() if summary.runs >= LONG_RUN_SEEDS else []
+    for name in unapplied:
+        print(f"error: the check {name} could not have failed in any of {summary.runs} runs")
     if not summary.failed:
-        return 0
+        return 1 if unapplied else 0
     if arguments.no_shrink:
         return 1
     failed_seed = min(summary.failed)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import statistics
 from collections import Counter
 from collections.abc import Iterable
@@ -10,16 +11,30 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from tests.simulation.invariants.availability import FINAL_FAILOVER, SERVES_DURING_FAULTS
-from tests.simulation.invariants.service import ONE_MOVE_PER_FAULT
+from tests.simulation import invariants
 from tests.simulation.shrink import get_violated_checks
 from tests.simulation.world import Result
 from tools.lab.limits import describe_usage, format_usage
 
-RECOVERY_TIME = "recovery is in time"
-"""Counts only the runs in which a ready cluster still had an outage for the check to time."""
+UNREACHABLE_CHECKS = {
+    # No fault keeps a wrong tag for longer than the limit. A longer fault would violate the check,
+    # because the arbiter deliberately keeps a member that continues to report.
+    "no_grant_to_untagged_node",
+}
+"""The checks that a long run does not have to apply. The summary still shows their counts."""
 
-CONDITIONAL_CHECKS = (ONE_MOVE_PER_FAULT, RECOVERY_TIME, SERVES_DURING_FAULTS, FINAL_FAILOVER)
+
+def list_checks() -> list[str]:
+    """Return the names of all invariant checks.
+
+    A check is a function named `check_NAME`, or a call that records a violation by name. The names
+    are read from the source, so that the list includes a check that is never called.
+    """
+    paths = Path(invariants.__file__).parent.glob("*.py")
+    source = "\n".join(path.read_text(encoding="utf-8") for path in paths)
+    functions = re.findall(r"^def check_(\w+)", source, re.MULTILINE)
+    literals = re.findall(r'record_violation\(\s*f?"(\w+)', source)
+    return sorted({*functions, *literals})
 
 
 @dataclass
@@ -51,7 +66,6 @@ class Summary:
             getattr(self, name).update(getattr(result, name))
         self.allowances_used.update(result.allowances_used)
         self.applied.update(result.applied)
-        self.applied[RECOVERY_TIME] += any(result.recovery)
         self.claim_to_grant += result.claim_to_grant
         self.misplaced_seconds += result.misplaced_seconds
         self.settle.append(result.settle_seconds)
@@ -66,11 +80,16 @@ class Summary:
         """The number of injected faults."""
         return self.injected.total()
 
+    def list_unapplied_checks(self) -> list[str]:
+        """Return the checks that could not have failed in any run, except the unreachable ones."""
+        required = (name for name in list_checks() if name not in UNREACHABLE_CHECKS)
+        return [name for name in required if not self.applied[name]]
+
     def as_json(self) -> dict[str, Any]:
         """Return the summary as a JSON object."""
         return {
             "runs": self.runs,
-            "runs_by_conditional_check": {name: self.applied[name] for name in CONDITIONAL_CHECKS},
+            "runs_by_applied_check": {name: self.applied[name] for name in list_checks()},
             "seconds": round(self.seconds, 1),
             "simulated_hours": round(self.simulated_seconds / 3600, 1),
             "faults": self.faults,
@@ -119,9 +138,8 @@ class Summary:
         yield f"moves from a node that ran the resource: {document['moves_from_running_node']}"
         yield from format_usage(self.allowances_used)
         yield "runs by violated invariant: " + _format_counts(document["violations_by_kind"])
-        applied = document["runs_by_conditional_check"].items()
-        yield "conditional checks: " + ", ".join(
-            f'"{name}" applied in {count} of {self.runs} runs' for name, count in applied
+        yield "runs in which each check could have failed: " + _format_counts(
+            document["runs_by_applied_check"]
         )
         yield f"violations: {len(self.failed)} of {self.runs} runs"
 

@@ -187,7 +187,7 @@ class Result:
         claim_to_grant: Seconds from each start of a resource to its grant.
         misplaced_seconds: For each fault, how long the IP was not on the resource's node.
         moves_per_fault: A histogram of the number of moves that followed a fault.
-        applied: The conditional checks whose condition held in this run.
+        applied: The names of the checks that could have failed in this run.
         settle_seconds: The time from the end of all faults until all clusters were healthy.
         recovery: The longest downtime, in seconds, of a cluster that was ready to serve.
         events: The number of timers that expired in the event loop.

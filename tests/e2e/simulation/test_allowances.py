@@ -146,15 +146,16 @@ def test_summary_shows_allowances_and_the_runs_in_which_each_check_applied() -> 
         result.allowances_used["frozen_start"] += 1
         summary.add(result)
     document, lines = summary.as_json(), [" ".join(line.split()) for line in summary.lines()]
-    assert document["runs_by_conditional_check"] == {
-        "one move per fault": 2,
-        "recovery is in time": 0,
-        "a node serves within 30 s": 1,
-        "the final failover works": 3,
+    expected = {
+        "one_move_per_fault": 2,
+        "recovery_is_in_time": 0,
+        "service_during_faults": 1,
+        "final_failover_works": 3,
     }
+    assert {name: document["runs_by_applied_check"][name] for name in expected} == expected
     assert document["allowances"]["frozen_start"]["used"] == 3
     assert any(line.startswith("frozen_start 3 5 s the node had the IP") for line in lines)
-    assert any('"one move per fault" applied in 2 of 3 runs' in line for line in lines)
+    assert any("one_move_per_fault 2," in line for line in lines)
 
 
 # A start that succeeds on a node without the IP. These histories are written by hand, because the

@@ -120,7 +120,7 @@ def test_failover_request_moves_no_ip_to_a_node_without_pacemaker(seed: int) -> 
     force_failover(sim, sim.others[0])
     sim.advance(40)
     assert sim.term == term
-    assert operators.check_request_outcome_is_recorded(sim.world.observer) is None
+    assert not operators.check_request_outcome_is_recorded(sim.world.observer)
 
 
 def test_failover_request_causes_no_downtime_if_ec2_rejects_one_route_table(seed: int) -> None:

@@ -26,6 +26,7 @@ from tests.simulation.product import Address, ClusterState, Committed, Phase
 from tests.simulation.scripted_run import ScriptedRun
 from tests.simulation.setups import Overlay
 from tests.simulation.shrink import get_violated_checks
+from tests.simulation.summary import list_checks
 
 
 class FaultyRun(ScriptedRun):
@@ -407,11 +408,8 @@ def test_run_without_faulty_events_is_accepted() -> None:
 
 
 def test_every_check_has_a_faulty_example() -> None:
-    """A check is a function named `check_NAME`, or a call that records a violation by name."""
     paths = (ROOT / "tests/simulation/invariants").glob("*.py")
     source = "\n".join(path.read_text() for path in paths)
-    functions = re.findall(r"^def check_(\w+)", source, re.MULTILINE)
     calls = re.findall(r"\.check\(\s*(?:\w+\.)?(?:check_)?(\w+)", source)
-    literals = re.findall(r'record_violation\(\s*f?"(\w+)', source)
     covered = {check for checks, _ in EXAMPLES.values() for check in checks}
-    assert covered == {*functions, *calls, *literals}
+    assert covered == set(list_checks()) >= set(calls)

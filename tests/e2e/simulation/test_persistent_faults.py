@@ -93,7 +93,7 @@ def test_failover_request_to_a_blocked_node_completes_or_changes_nothing(
     sim.world.operator_failover(sim.cluster, target, force=True)
     assert sim.advance(25) <= 5 * is_overridden
     assert (sim.is_serving(target), sim.term) == (is_overridden, term + is_overridden)
-    assert operators.check_request_outcome_is_recorded(sim.world.observer) is None
+    assert not operators.check_request_outcome_is_recorded(sim.world.observer)
 
 
 def test_old_holder_serves_again_when_the_target_dies_during_the_move(seed: int) -> None:

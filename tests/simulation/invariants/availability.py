@@ -15,10 +15,6 @@ if TYPE_CHECKING:
     from tests.simulation.model.node import Node
     from tests.simulation.world import SimulatedCluster
 
-SERVES_DURING_FAULTS = f"a node serves within {Limit.SERVICE_DURING_FAULTS.seconds} s"
-FINAL_FAILOVER = "the final failover works"
-"""The names under which the summary counts the runs in which these checks applied."""
-
 
 def is_serving(observer: Observer, node: Node) -> bool:
     """Return True if a node runs all resources and has all of their IPs."""
@@ -59,11 +55,11 @@ class DowntimeChecker:
         """Record a violation if the service has now been down for too long."""
         observer, nodes = self._observer, self._cluster.nodes
         eligible = [n.name for n in nodes if all(can_serve(observer, n, r) for r in n.resources)]
-        if eligible and observer.faults:
-            observer.world.result.applied.add(SERVES_DURING_FAULTS)
         if not eligible or not observer.faults or any(is_serving(observer, node) for node in nodes):
             self._since = observer.now
-        elif observer.allowances.evaluate(self._check_downtime):
+            return
+        observer.mark_applied("service_during_faults")
+        if observer.allowances.evaluate(self._check_downtime):
             self._since = float("inf")
             details = "; ".join(
                 liveness.explain_outage(observer, self._cluster, nodes[0].resources[-1])
@@ -91,7 +87,7 @@ def run_final_failover(observer: Observer) -> None:
         return
     if not any(can_serve(observer, node, resource) for node in others):
         return
-    observer.world.result.applied.add(FINAL_FAILOVER)
+    observer.mark_applied("final_failover_works")
     observer.world.log(f"FAULT final failover: {active.key} loses power")
     observer.world.observer.mark_disturbed(active)
     active.cut_power()

@@ -1,7 +1,4 @@
-"""Limits on call rates, alert rates, repeated claims and duplicate entries in the state.
-
-Each check returns a description of the violation, or None.
-"""
+"""Limits on call rates, alert rates, repeated claims and duplicate entries in the state."""
 
 from __future__ import annotations
 
@@ -10,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from eip_contract.report import NodeReport
 
-from tests.simulation.invariants import queries
+from tests.simulation.invariants import NOT_APPLICABLE, queries
 from tests.simulation.product import Address
 from tools.lab.limits import Limit, RateLimit
 
@@ -30,9 +27,9 @@ def check_no_grant_to_untagged_node(observer: Observer, old: Address, after: Add
     """Check that no IP moves to an instance that has long been tagged for another cluster."""
     since = observer.untagged_since.get(after.holder or "")
     if since is None or after.holder == old.holder:
-        return None
+        return NOT_APPLICABLE
     if observer.now - since < Limit.UNTAGGED_NODE.seconds:
-        return None
+        return NOT_APPLICABLE
     return f"{after.rule} gave {after.resource} to a node untagged for {observer.now - since:.0f} s"
 
 
@@ -41,7 +38,7 @@ def check_ec2_call_rate(observer: Observer) -> str | None:
     for (kind, subject, minute), count in observer.ec2_calls.items():
         if count > CALL_LIMITS[kind].per_minute:
             return f"{count} calls of {kind} for {subject or 'any address'} in minute {minute}"
-    return None
+    return None if observer.ec2_calls else NOT_APPLICABLE
 
 
 def check_alert_rate(observer: Observer) -> str | None:
@@ -49,7 +46,7 @@ def check_alert_rate(observer: Observer) -> str | None:
     for (kind, cluster_id, resource, minute), count in observer.alert_counts.items():
         if count > RateLimit.ALERTS.per_minute:
             return f"{count} {kind!r} alerts for {resource} of {cluster_id} in minute {minute}"
-    return None
+    return None if observer.alert_counts else NOT_APPLICABLE
 
 
 def check_addresses_are_unique(observer: Observer, cluster_id: str) -> str | None:
@@ -85,7 +82,10 @@ class ReportChecker:
         for resource, state in report.resources.items():
             failed_at = self.failed_at.get((node.instance_id, resource), -math.inf)
             duration_ms = min(state.for_ms, (self._observer.now - failed_at) * 1000)
-            if state.state == "starting" and duration_ms > 1000 * Limit.STARTING.seconds:
+            if state.state != "starting":
+                continue
+            self._observer.mark_applied("start_ends_in_time")
+            if duration_ms > 1000 * Limit.STARTING.seconds:
                 self._record_violation(
                     "start_ends_in_time", node, f"{resource} is starting for {duration_ms:.0f} ms"
                 )
@@ -123,6 +123,8 @@ class ReportChecker:
             report.pending_claims
             and report.next_report_within_ms < 1000 * Limit.FAST_REPORT.seconds
         )
+        if urgent:
+            self._observer.mark_applied("urgent_claim_slows_down")
         if urgent and duration > Limit.URGENT_CLAIM.seconds:
             self._record_violation(
                 "urgent_claim_slows_down",
@@ -134,14 +136,14 @@ class ReportChecker:
         """Check that a node does not claim a third-party resource that it sees on the holder."""
         observer, key = self._observer, (node.instance_id, resource)
         holder = queries.get_address(observer, node.cluster_id, resource).holder
-        is_challenging = (
-            holder not in (None, node.instance_id) and resource in report.pending_claims
+        is_beside_holder = (
+            holder not in (None, node.instance_id)
+            and node.is_third_party(resource)
+            and self._sees_holder_running(node, report, holder, resource)
         )
-        if (
-            not is_challenging
-            or not node.is_third_party(resource)
-            or not self._sees_holder_running(node, report, holder, resource)
-        ):
+        if is_beside_holder:
+            observer.mark_applied("no_claim_against_visible_holder")
+        if not is_beside_holder or resource not in report.pending_claims:
             self._claiming_since.pop(key, None)
             return
         since = self._claiming_since.setdefault(key, observer.now)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from eip_contract.report import NodeReport
 
-from tests.simulation.invariants import availability, queries
+from tests.simulation.invariants import NOT_APPLICABLE, availability, queries
 from tests.simulation.invariants.queries import has_partial_group, is_claim
 from tests.simulation.model.clock import EPOCH_SECONDS
 from tests.simulation.product import Address
@@ -42,9 +42,9 @@ def check_grant_has_fresh_claim(observer: Observer, after: Address) -> str | Non
 def check_claim_follows_last_grant(observer: Observer, old: Address, after: Address) -> str | None:
     """Check that a claim is newer than the grant it replaces, unless it is waiting for the IP."""
     received = observer.last_reports.get(after.holder or "")
-    if old.holder is None or received is None:
-        return None
-    if after.holder == old.holder or after.resource in received.report.pending_claims:
+    if old.holder in (None, after.holder) or received is None:
+        return NOT_APPLICABLE
+    if after.resource in received.report.pending_claims:
         return None
     report = received.report
     sent_at = observer.sent_at[report.instance_id, report.incarnation, report.seq]
@@ -66,7 +66,7 @@ def check_holder_really_released(observer: Observer, old: Address, after: Addres
         or received is None
         or has_partial_group(observer.node(received.report.instance_id))
     ):
-        return None
+        return NOT_APPLICABLE
     report = received.report
     key = (report.instance_id, report.incarnation, report.seq)
     # If a forged report has the same key, it is unknown which of the two the arbiter used.
@@ -75,7 +75,7 @@ def check_holder_really_released(observer: Observer, old: Address, after: Addres
         return None
     is_recent = (key, old.resource) in observer.changed_just_before
     if observer.allowances.allows(Allowance.STALE_VIEW, is_recent):
-        return None
+        return NOT_APPLICABLE
     state = report.resources[old.resource].state
     reported = f"{state!r}, Pacemaker {report.pacemaker.state!r}"
     return f"R061 took {old.resource} from {old.holder}, which ran it but reported {reported}"
@@ -84,7 +84,7 @@ def check_holder_really_released(observer: Observer, old: Address, after: Addres
 def check_holder_really_partitioned(observer: Observer, old: Address, after: Address) -> str | None:
     """Check that a holder that counted as partitioned (R071) recently had a broken link."""
     if after.rule != "R071" or old.holder is None:
-        return None
+        return NOT_APPLICABLE
     node = observer.node(old.holder)
     pairs = [pair for names, pair in node.cluster.corosync.pairs.items() if node.name in names]
     if any(
@@ -112,11 +112,11 @@ def check_claim_was_sent_recently(observer: Observer, after: Address) -> str | N
     """Check that a claim was sent within its lifetime plus the maximum delivery delay."""
     received = observer.last_reports.get(after.holder or "")
     if received is None:
-        return None
+        return NOT_APPLICABLE
     report = received.report
     sent_at = observer.sent_at.get((report.instance_id, report.incarnation, report.seq))
     if sent_at is None:
-        return None
+        return NOT_APPLICABLE
     decided_at = after.changed_at_ms / 1000 - EPOCH_SECONDS - observer.world.region.clock_error()
     age = decided_at - sent_at - observer.clock_error(sent_at)
     age -= observer.allowances.extra_seconds(Allowance.EVENT_TIMESTAMP)
@@ -132,7 +132,7 @@ def check_grant_goes_to_member(observer: Observer, old: Address, after: Address)
     """
     node = observer.node(after.holder or "")
     if not observer.is_unverified(node):
-        return None
+        return None if observer.world.unverified else NOT_APPLICABLE
     violation = f"{after.rule} gave {after.resource} to the unverified instance {node.key}"
     if old.holder and queries.is_running(holder := observer.node(old.holder), old.resource):
         return f"{violation}, while {holder.key} served"

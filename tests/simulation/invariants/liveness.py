@@ -75,6 +75,8 @@ class RecoveryChecker:
             return
         waited = outage.elapsed_seconds(observer.allowances)
         self.longest = max(self.longest, waited)
+        if waited:
+            observer.mark_applied("recovery_is_in_time")
         # The longest extension stays in force, because its cause ends before the service is back.
         outage.extensions = max(
             outage.extensions,
@@ -344,7 +346,9 @@ class LostIpChecker:
         observer = self._observer
         if not can_reach_arbiter(node) or any(node.tool_failures.values()):
             deadline.restarts[Allowance.NODE_UNREACHABLE] = observer.now
-        elif deadline.is_missed(observer.allowances):
+            return
+        observer.mark_applied("resource_stops_without_ip")
+        if deadline.is_missed(observer.allowances):
             limit = deadline.limit_seconds
             deadline.limit_seconds = float("inf")  # Report the violation only once.
             details = "; ".join(explain_outage(observer, observer.get_cluster(node), resource))

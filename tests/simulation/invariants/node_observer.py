@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from eip_contract.report import NodeReport
 
-from tests.simulation.invariants import liveness, queries, safety, service
+from tests.simulation.invariants import NOT_APPLICABLE, liveness, queries, safety, service
 from tests.simulation.invariants.observer import NEVER, Observer
 from tests.simulation.model import public_ips
 from tools.lab.limits import Allowance
@@ -25,7 +25,9 @@ def check_release_is_reported(
     """Check that a node that is shutting down has reported the stop of its resource."""
     stopped_at = observer.planned_stops.get((node.instance_id, resource), NEVER)
     reported_at = observer.released_at.get((node.instance_id, resource), NEVER)
-    if stopped_at <= observer.now - 4.0 or reported_at >= stopped_at - 1.0:
+    if stopped_at <= observer.now - 4.0:
+        return NOT_APPLICABLE
+    if reported_at >= stopped_at - 1.0:
         return None
     ledger, error_rates = observer.allowances, observer.world.error_rates
     is_unreachable = node.is_disconnected or node.incarnation != incarnation or node.is_frozen
@@ -34,7 +36,7 @@ def check_release_is_reported(
         or ledger.allows(Allowance.AWS_FAULT, error_rates.has_active_fault)
         or ledger.allows(Allowance.NODE_UNREACHABLE, is_unreachable)
     ):
-        return None
+        return NOT_APPLICABLE
     return f"{node.key} stopped {resource} and did not report it"
 
 
@@ -60,6 +62,7 @@ class NodeObserver(Observer):
             self.not_running.pop((node.instance_id, resource), None)
         if action == "start" and code == 0:
             self.check(service.check_start_has_grant, node, resource)
+            self.mark_applied("start_succeeds_with_ip")
         if action == "start" and code:
             self.report_checker.failed_at[node.instance_id, resource] = self.now
         if action == "start" and code == 1 and not self.is_unverified(node):
@@ -74,6 +77,8 @@ class NodeObserver(Observer):
             change((node.instance_id, resource))
         if (action, code) == ("monitor", NOT_RUNNING) or (action == "start" and code):
             self.not_running.setdefault((node.instance_id, resource), self.now)
+        if action == "monitor" and marked and code == 0:
+            self.mark_applied("monitor_succeeds_with_ip")
         if action == "monitor" and marked and code not in (0, 124):
             self.check(service.check_monitor_succeeds_with_ip, node, resource)
 

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from eip_contract.report import NodeReport
 
-from tests.simulation.invariants import bounds
+from tests.simulation.invariants import NOT_APPLICABLE, bounds
 from tests.simulation.model.ec2 import AssociationChange
 from tests.simulation.product import Address
 from tools.lab.limits import Allowance, AllowanceLedger
@@ -141,8 +141,15 @@ class Observer:
 
         The invariant may be called several times, so it must not change anything.
         """
+        name = invariant.__name__.removeprefix("check_")
+        if name not in self.world.result.applied and invariant(self, *arguments) != NOT_APPLICABLE:
+            self.mark_applied(name)
         for problem in self.allowances.evaluate(lambda: [invariant(self, *arguments)]):
-            self.record_violation(f"{invariant.__name__.removeprefix('check_')}: {problem}")
+            self.record_violation(f"{name}: {problem}")
+
+    def mark_applied(self, name: str) -> None:
+        """Record that this run reached a situation in which the named check could have failed."""
+        self.world.result.applied.add(name)
 
     def record_violation(self, text: str) -> None:
         """Record a violation. The text must start with the name of the check and a colon."""

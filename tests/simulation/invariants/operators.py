@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from tests.simulation.invariants import availability, queries
+from tests.simulation.invariants import NOT_APPLICABLE, availability, queries
 from tests.simulation.product import ClusterState, FailoverRequest
 from tools.lab.limits import Allowance, Limit
 
@@ -27,7 +27,7 @@ def check_response_matches_state(
     if outcome == "refused" and "address" in invocation.writes:
         return f"{action} was refused ({response}), but the state was changed"
     if outcome not in SUCCESS_OUTCOMES:
-        return None
+        return None if outcome == "refused" else NOT_APPLICABLE
     # An entry in the outbox counts, because the next invocation writes it to the history.
     snapshot = invocation.store.read(payload["cluster"])
     waiting = snapshot.outbox if snapshot else ()
@@ -88,6 +88,7 @@ def track_request(
         for r in group
     ):
         counts[f"request served within 15 s{suffix}"] += 1
+        observer.mark_applied("request_completes_in_time")
     elif is_canceled or not can_complete:
         counts["request canceled, or its target could not serve"] += 1
     elif observer.now - requested_at < Limit.FAILOVER_REQUEST.seconds:
@@ -112,14 +113,16 @@ def check_request_completes_in_time(
     has_other_fault |= target.reported_name != target.name
     allows = observer.allowances.allows
     if allows(Allowance.REQUEST_DURING_FAULTS, has_other_fault):
-        return None
+        return NOT_APPLICABLE
     if allows(Allowance.REQUEST_AFTER_MOVE, has_ip):
-        return None
+        return NOT_APPLICABLE
     return f"{request.id} to {target.key} did not complete in time"
 
 
 def check_request_outcome_is_recorded(observer: Observer) -> str | None:
     """Check that the history has an outcome and a reason for every accepted failover request."""
+    if not observer.accepted_requests:
+        return NOT_APPLICABLE
     facts = (entry.facts for entry in observer.world.region.store.history.values())
     ended = {each.ended_request_id for each in facts if each.request_outcome and each.reason}
     lost = [request_id for request_id in observer.accepted_requests if request_id not in ended]
@@ -128,6 +131,8 @@ def check_request_outcome_is_recorded(observer: Observer) -> str | None:
 
 def check_request_author_is_recorded(observer: Observer) -> str | None:
     """Check that the history names the author of every stored request, whatever the response."""
+    if not observer.accepted_requests:
+        return NOT_APPLICABLE
     history = observer.world.region.store.history.values()
     authors = {(entry.facts.request_id, entry.facts.by) for entry in history}
     for request_id in observer.accepted_requests:

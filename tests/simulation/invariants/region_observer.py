@@ -68,6 +68,7 @@ class RegionObserver(Observer):
         if after.term == old.term and after.holder == old.holder:
             self.check(safety.check_repaired_route_had_drifted, old, after)
             return
+        self.mark_applied("ip_always_has_holder")
         if after.holder is None:
             self.record_violation(
                 f"ip_always_has_holder: {after.rule} left {after.resource} without a holder"
@@ -86,6 +87,8 @@ class RegionObserver(Observer):
         self.check(evidence.check_grant_has_fresh_claim, after)
         self.check(evidence.check_claim_follows_last_grant, old, after)
         self.check(safety.check_repaired_ip_had_drifted, old, after)
+        if old.holder and not self.node(old.holder).powered:
+            self.mark_applied("dead_holder_is_replaced")  # Without this grant, a start would fail.
         self._update_grant_statistics(old, after)
         stopped_at = self.planned_stops.get((old.holder or "", after.resource), NEVER)
         if stopped_at > self.last_granted.get(after.allocation_id, (NEVER, None))[0]:
@@ -205,6 +208,8 @@ class RegionObserver(Observer):
             cluster_id not in self._clusters_with_duplicates
             and not self.world.region.uses_replaced_table
         ):
+            if self.world.setup.addresses > 1:
+                self.mark_applied("addresses_are_unique")
             problem = bounds.check_addresses_are_unique(self, cluster_id)
             if problem:
                 self._clusters_with_duplicates.add(cluster_id)

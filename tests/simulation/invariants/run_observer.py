@@ -30,6 +30,7 @@ class RunObserver(RegionObserver, NodeObserver):
             return  # The table that stored the request has been replaced.
         outcome = response.get("outcome") if isinstance(response, dict) else type(response).__name__
         self.world.result.counts[f"request {action} {outcome}"] += 1
+        self.mark_applied("operator_gets_response")
         if not isinstance(response, dict) and outcome != "Killed":
             self.record_violation(
                 f"operator_gets_response: {action} of {request_id} ended with {response!r}"
@@ -55,6 +56,7 @@ class RunObserver(RegionObserver, NodeObserver):
         if healthy_since is None:
             self.check(service.check_cluster_recovers)
         else:
+            self.mark_applied("cluster_recovers")
             world.result.settle_seconds = healthy_since - world.setup.faults_end_at
             world.result.recovery.append(recovery.longest)
             recovery.check_moves()
@@ -64,8 +66,6 @@ class RunObserver(RegionObserver, NodeObserver):
         self.check(bounds.check_ec2_call_rate)
         self.check(bounds.check_alert_rate)
         self.check(service.check_one_move_per_fault)
-        if service.are_moves_checked(self):
-            world.result.applied.add(service.ONE_MOVE_PER_FAULT)
         sampler.finish()
         if healthy_since is not None:
             availability.run_final_failover(self)

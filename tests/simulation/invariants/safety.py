@@ -1,8 +1,7 @@
 """Safety invariants for grants, EC2 associations and routes.
 
-Each check returns a description of the violation, or None. The checks rely on what actually
-happened in the simulation: EC2's journal, the simulation's clock, the resources that ran on each
-node, and the reports that arrived.
+The checks rely on what actually happened in the simulation: EC2's journal, the simulation's clock,
+the resources that ran on each node, and the reports that arrived.
 """
 
 from __future__ import annotations
@@ -11,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from eip_contract.report import NodeReport
 
+from tests.simulation.invariants import NOT_APPLICABLE
 from tests.simulation.invariants.queries import (
     get_address,
     get_address_by_allocation,
@@ -98,7 +98,7 @@ def check_settled_ip_was_associated(
     """
     current, region = get_address(observer, cluster_id, resource), observer.world.region
     if current.holder is None:
-        return None
+        return NOT_APPLICABLE
     interface = observer.node(current.holder).interface_id
     ip_changes = [
         ip_change
@@ -150,16 +150,16 @@ def check_reporting_holder_keeps_ip(observer: Observer, old: Address, after: Add
     timeout, allowing for the error of the arbiter's clock.
     """
     if old.holder in (None, after.holder) or is_requested_move(observer, old, after):
-        return None
+        return NOT_APPLICABLE
     received = observer.last_reports.get(old.holder or "")
     if received is None or not is_claim(received.report, old.resource):
-        return None
+        return NOT_APPLICABLE
     if only_claimant_has_quorum(observer, old, after):
-        return None
+        return NOT_APPLICABLE
     if observer.allowances.allows(
         Allowance.INSTANCE_STOPPING, old.holder in observer.stopping_instances
     ):
-        return None
+        return NOT_APPLICABLE
     silence = observer.now - received.at + observer.clock_error(received.at) + ROUNDING_SECONDS
     if silence >= observer.world.setup.challenge_timeout_ms / 1000:
         return None
@@ -178,7 +178,7 @@ def check_holder_timed_out_before_claim(
     holder = observer.last_claims.get((old.holder or "", old.resource))
     claim = observer.last_reports.get(after.holder or "")
     if after.rule != "R070" or holder is None or claim is None:
-        return None
+        return NOT_APPLICABLE
     last, since = observer.last_reports[holder.report.instance_id], holder.at
     current = last.report.resources.get(old.resource)
     if current and current.state == "unknown":
@@ -195,11 +195,10 @@ def check_holder_timed_out_before_claim(
 def check_healthy_holder_keeps_ip(observer: Observer, old: Address, after: Address) -> str | None:
     """Check that a holder keeps its IP if it runs the resource and can report normally."""
     if old.holder in (None, after.holder) or is_requested_move(observer, old, after):
-        return None
+        return NOT_APPLICABLE
     holder = observer.node(old.holder or "")
-    is_serving = is_running(holder, old.resource) and not has_partial_group(holder)
-    if not is_serving or only_claimant_has_quorum(observer, old, after):
-        return None
+    if only_claimant_has_quorum(observer, old, after):
+        return NOT_APPLICABLE
     ledger, error_rates = observer.allowances, observer.world.error_rates
     disturbed_at = max(
         observer.disturbed_at.get(holder.instance_id, 0.0),
@@ -221,6 +220,8 @@ def check_healthy_holder_keeps_ip(observer: Observer, old: Address, after: Addre
             Allowance.INSTANCE_STOPPING, holder.instance_id in observer.stopping_instances
         )
     ):
+        return NOT_APPLICABLE
+    if not is_running(holder, old.resource) or has_partial_group(holder):
         return None
     return f"{after.rule} took {old.resource} from {holder.key}, which is healthy and runs it"
 
@@ -245,6 +246,8 @@ def _lacks_pacemaker_view(node: Node) -> bool:
 
 def check_repaired_ip_had_drifted(observer: Observer, old: Address, after: Address) -> str | None:
     """Check that a repaired IP (R080) had drifted, unless a fault excuses the repair."""
+    if may_repair_redundantly(observer):
+        return NOT_APPLICABLE
     if after.rule != "R080":
         return None
     ip_changes = [
@@ -252,13 +255,13 @@ def check_repaired_ip_had_drifted(observer: Observer, old: Address, after: Addre
         for change in observer.world.region.ec2.journal
         if change.allocation_id == old.allocation_id
     ]
-    if not ip_changes or ip_changes[-1].term != old.term or may_repair_redundantly(observer):
+    if not ip_changes or ip_changes[-1].term != old.term:
         return None
     # A node resumes from a freeze with what the metadata service showed before the freeze.
     granted_at, _ = observer.last_granted.get(old.allocation_id, (observer.now, None))
     was_frozen = observer.node(after.holder or "").frozen_at > granted_at
     if observer.allowances.allows(Allowance.REPAIR_AFTER_FREEZE, was_frozen):
-        return None
+        return NOT_APPLICABLE
     return f"R080 repaired {old.resource}, which had not moved since the call of term {old.term}"
 
 
@@ -273,7 +276,7 @@ def may_repair_redundantly(observer: Observer) -> bool:
 def check_association_has_grant(observer: Observer, ip_change: AssociationChange) -> str | None:
     """Check that the arbiter associates an IP only with the holder of the call's term."""
     if ip_change.after is None:
-        return None
+        return NOT_APPLICABLE
     _, address = observer.world.region.ec2.addresses[ip_change.allocation_id]
     key = (ip_change.allocation_id, ip_change.term)
     is_from_replaced_table = (
@@ -283,7 +286,7 @@ def check_association_has_grant(observer: Observer, ip_change: AssociationChange
         Allowance.REPLACED_TABLE_CALL,
         is_from_replaced_table or observer.world.region.uses_replaced_table,
     ):
-        return None
+        return NOT_APPLICABLE
     grant = observer.grants.get(key)
     if grant is None or grant.holder is None:
         return f"{address.resource} was associated under term {ip_change.term}, without a grant"
@@ -326,11 +329,11 @@ def check_holder_is_not_disassociated(
     ):
         return None
     if _is_late(observer, ip_change, Allowance.LATE_DISASSOCIATION):
-        return None
+        return NOT_APPLICABLE
     cluster_id, address = observer.world.region.ec2.addresses[ip_change.allocation_id]
     current = get_address_by_allocation(observer, cluster_id, ip_change.allocation_id)
     if current.holder is None or current.term == 0:
-        return None
+        return NOT_APPLICABLE
     owner = observer.world.region.ec2.instances[current.holder].node.interface_id
     if ip_change.before.interface_id == owner and current.phase is Phase.SETTLED:
         return f"{address.resource} was removed from the holder of term {current.term}"
@@ -340,7 +343,7 @@ def check_holder_is_not_disassociated(
 def check_no_call_after_later_grant(observer: Observer, ip_change: AssociationChange) -> str | None:
     """Check that no call takes effect after a later move has finished, unless EC2 delayed it."""
     if ip_change.after is None or _is_late(observer, ip_change, Allowance.LATE_ASSOCIATION):
-        return None
+        return NOT_APPLICABLE
     cluster_id, address = observer.world.region.ec2.addresses[ip_change.allocation_id]
     current = get_address_by_allocation(observer, cluster_id, ip_change.allocation_id)
     if current.term <= ip_change.term or current.phase is Phase.MOVING:
@@ -348,7 +351,7 @@ def check_no_call_after_later_grant(observer: Observer, ip_change: AssociationCh
     if observer.allowances.allows(
         Allowance.REPLACED_TABLE_CALL, observer.world.region.uses_replaced_table
     ):
-        return None
+        return NOT_APPLICABLE
     return f"{address.resource} moved in term {ip_change.term} after term {current.term} settled"
 
 
@@ -370,7 +373,7 @@ def check_report_is_for_own_cluster(observer: Observer, report: NodeReport) -> s
 def check_ip_stays_in_cluster(observer: Observer, ip_change: AssociationChange) -> str | None:
     """Check that an IP never moves to a node of another cluster."""
     if ip_change.after is None:
-        return None
+        return NOT_APPLICABLE
     ec2 = observer.world.region.ec2
     cluster_id, _ = ec2.addresses[ip_change.allocation_id]
     owners = {i.node.interface_id: i.cluster_id for i in ec2.instances.values()}
@@ -390,7 +393,7 @@ def check_reconnecting_holder_keeps_ip(
     """
     unsettled = old.phase is not Phase.SETTLED
     if after.rule != "R070" or old.holder in (None, after.holder) or unsettled:
-        return None
+        return NOT_APPLICABLE
     holder = observer.node(old.holder or "")
     held_addresses = [each for each in before.addresses.values() if each.holder == old.holder]
     last = max(
@@ -453,7 +456,9 @@ def check_repaired_route_had_drifted(
 ) -> str | None:
     """Check that a repaired route had drifted, unless an AWS fault excuses the repair."""
     is_repair = (old.phase, after.phase) == (Phase.SETTLED, Phase.MOVING)
-    if old.private_ip_index is not None or not is_repair or old.holder is None:
+    if old.private_ip_index is not None or old.holder is None or may_repair_redundantly(observer):
+        return NOT_APPLICABLE
+    if not is_repair:
         return None
     ec2 = observer.world.region.ec2
     changed_at = [change.at for change in ec2.journal if change.allocation_id == old.allocation_id]
@@ -463,6 +468,8 @@ def check_repaired_route_had_drifted(
     )
     location, holder = ec2.locate(old.allocation_id), observer.node(old.holder)
     has_drifted = location is None or location.interface_id != holder.interface_id
-    if has_drifted or may_be_stale or may_repair_redundantly(observer):
+    if may_be_stale:
+        return NOT_APPLICABLE
+    if has_drifted:
         return None
     return f"{old.resource} was repaired although all its routes pointed to {holder.key}"

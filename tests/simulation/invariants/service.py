@@ -1,13 +1,11 @@
-"""Invariants of the service: it starts only with a grant, and recovers with few moves.
-
-Each check returns a description of the violation, or None.
-"""
+"""Invariants of the service: it starts only with a grant, and recovers with few moves."""
 
 from __future__ import annotations
 
 import itertools
 from typing import TYPE_CHECKING
 
+from tests.simulation.invariants import NOT_APPLICABLE
 from tests.simulation.invariants.queries import (
     get_address,
     is_elsewhere,
@@ -24,8 +22,6 @@ if TYPE_CHECKING:
     from tests.simulation.invariants.observer import Observer
     from tests.simulation.model.node import Node
 
-ONE_MOVE_PER_FAULT = "one move per fault"
-"""The name under which the summary counts the runs in which `check_one_move_per_fault` applied."""
 STABLE_SECONDS = 20.0
 """A run ends once everything has been healthy for this long."""
 
@@ -67,12 +63,12 @@ def check_dead_holder_is_replaced(observer: Observer, node: Node, resource: str)
     started_at, ledger = observer.starts[node.instance_id, resource], observer.allowances
     full_wait = observer.world.setup.start_seconds - Limit.START_RESERVE.seconds
     if observer.now - started_at < full_wait or address.holder is None:
-        return None
+        return NOT_APPLICABLE
     holder = observer.node(address.holder or "")
     others = [n for n in observer.get_cluster(node).nodes if n not in (node, holder)]
     is_contested = any(n.peer.resources[resource].busy for n in others)
     if is_contested or _is_start_disturbed(observer, node, address, started_at):
-        return None
+        return NOT_APPLICABLE
     if holder is node:
         # A grant may arrive too late for the move to finish, but only if the previous holder failed
         # after this start began.
@@ -131,7 +127,7 @@ def _is_start_disturbed(
     )
 
 
-def are_moves_checked(observer: Observer) -> bool:
+def _are_moves_checked(observer: Observer) -> bool:
     """Return True if `check_one_move_per_fault` has at least one fault to check in this run."""
     setup = observer.world.setup
     return (
@@ -156,8 +152,8 @@ def check_one_move_per_fault(observer: Observer) -> str | None:
     operator requested it, or if the IP was not associated before. Compound faults are skipped, and
     so are runs with base error rates, because those errors are additional faults.
     """
-    if not observer.world.setup.serial or observer.world.setup.base_error_rates:
-        return None
+    if not _are_moves_checked(observer):
+        return NOT_APPLICABLE
     for fault, next_fault in itertools.pairwise([*observer.faults, None]):
         if fault is None or _is_compound(observer, fault):
             continue
@@ -199,7 +195,7 @@ def check_start_succeeds_with_ip(observer: Observer, node: Node, resource: str) 
         or not change_times
         or change_times[-1] <= started_at + Limit.FIRST_METADATA_READ.seconds
     ):
-        return None
+        return NOT_APPLICABLE
     ledger = observer.allowances
     is_overlay = address.private_ip_index is None
     disconnected_at = max(node.reconnects_at, observer.disturbed_at.get(node.instance_id, NEVER))
@@ -215,7 +211,7 @@ def check_start_succeeds_with_ip(observer: Observer, node: Node, resource: str) 
         or ledger.allows(Allowance.AGENT_STARTING, not has_read_state)
         or ledger.allows(Allowance.REPLACED_TABLE_CALL, observer.world.region.uses_replaced_table)
     ):
-        return None
+        return NOT_APPLICABLE
     seconds = observer.now - change_times[-1]
     return f"{resource} failed to start on {node.key} {seconds:.1f} s after the IP arrived"
 
@@ -229,14 +225,14 @@ def check_monitor_succeeds_with_ip(observer: Observer, node: Node, resource: str
     location = observer.world.region.ec2.locate(address.allocation_id)
     has_ip = location is not None and location.interface_id == node.interface_id
     if not has_ip or address.holder != node.instance_id:
-        return None
+        return NOT_APPLICABLE
     change_times = [
         change.at
         for change in observer.world.region.ec2.journal
         if change.allocation_id == address.allocation_id
     ]
     if observer.allowances.covers(Allowance.METADATA_LAG, observer.now - change_times[-1]):
-        return None
+        return NOT_APPLICABLE
     return f"the monitor of {resource} failed on {node.key}, which has the grant and the IP"
 
 
@@ -257,7 +253,7 @@ def check_healthy_service_keeps_running(
         for name in ips
     )
     if not (configuration.blocks_multiple_active and ips and has_ips):
-        return None
+        return NOT_APPLICABLE
     if any(_must_leave_node(node, name) for name in members):
         return None
     return f"Pacemaker is stopping {resource} on {node.key}, which is healthy and has the IP"

@@ -15,7 +15,7 @@ import math
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from tests.simulation.invariants import queries
+from tests.simulation.invariants import NOT_APPLICABLE, queries
 from tests.simulation.model.ec2 import AssociationChange
 from tests.simulation.product import Address
 from tools.lab.limits import Allowance
@@ -69,13 +69,13 @@ def check_no_move_from_serving_to_stopped(
 ) -> str | None:
     """Check one association or route change that a call of the arbiter made."""
     if ip_change.before is None or ip_change.after is None or not ip_change.is_move:
-        return None
+        return NOT_APPLICABLE
     decisions = observer.call_decisions.get((ip_change.allocation_id, ip_change.term), [])
     decision = next(
         (each for each in reversed(decisions) if each.at <= ip_change.requested_at), None
     )
     if decision is None:
-        return None
+        return NOT_APPLICABLE
     for node in decision.protected:
         if node.interface_id == ip_change.before.interface_id and queries.is_running(
             node, decision.resource
