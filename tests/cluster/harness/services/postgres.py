@@ -134,10 +134,17 @@ class Postgres(Service):
 
     def disconnect_replicas(self, primary: str) -> None:
         """End a primary's WAL senders now, as `wal_sender_timeout` would later."""
-        for pid in self.cluster.node(primary).pids("postgres"):
-            with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-                if b"walsender" in Path(f"/proc/{pid}/cmdline").read_bytes():
+
+        def have_exited() -> bool:
+            # If its socket is full, a sender blocks while it reports the first signal to the
+            # replica. Only another signal ends that wait.
+            pids = list(filter(_is_wal_sender, self.cluster.node(primary).pids("postgres")))
+            for pid in pids:
+                with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGTERM)
+            return not pids
+
+        self.cluster.wait_until(have_exited, "the WAL senders have exited")
 
     def _is_streaming(self, replica: str) -> bool:
         statement = (
@@ -185,6 +192,13 @@ class Postgres(Service):
     def _run_as_postgres(self, node: str, script: str) -> None:
         script = f"cd ~postgres; export PATH={BIN_DIR}:$PATH PGDATA={_DATA_DIR}\n{script}"
         self.cluster.shell(node, f"runuser -u postgres -- sh -ec {shlex.quote(script)}")
+
+
+def _is_wal_sender(pid: int) -> bool:
+    try:
+        return b"walsender" in Path(f"/proc/{pid}/cmdline").read_bytes()
+    except (FileNotFoundError, ProcessLookupError):
+        return False
 
 
 def _insert_row(psql: subprocess.Popen[bytes], number: int) -> str:
