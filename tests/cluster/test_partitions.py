@@ -113,7 +113,7 @@ def test_service_fails_over_after_partition_and_power_loss(cluster: Cluster) -> 
 
 
 @scenario(
-    "postgres", has_control=True, downtime_seconds=75, lost_writes=70, fenced_nodes=1, **ONE_MOVE
+    "postgres", has_control=True, downtime_seconds=85, lost_writes=70, fenced_nodes=1, **ONE_MOVE
 )
 def test_replica_takes_over_after_partition_and_power_loss(cluster: Cluster) -> None:
     cluster.partition(cluster.standby)

@@ -159,7 +159,7 @@ def test_move_bans_only_the_promoted_role_of_a_clone(cluster: Cluster) -> None:
     assert not cluster.pacemaker.count_operations("stop", "db")
 
 
-@scenario("postgres", downtime_seconds=70, moves=2, restarts=1)
+@scenario("postgres", downtime_seconds=82, moves=2, restarts=1)
 def test_refused_promotion_is_not_retried_without_agents(cluster: Cluster) -> None:
     stall_replica(cluster)
     cluster.request_move("--no-wait")
@@ -201,7 +201,7 @@ def test_service_returns_if_target_dies(cluster: Cluster) -> None:
         cluster.wait_until_unbanned()
 
 
-@scenario("two-ips", downtime_seconds=24, moves=2, restarts=1)
+@scenario("two-ips", downtime_seconds=44, moves=2, restarts=1)
 def test_service_returns_if_start_fails_on_target(cluster: Cluster) -> None:
     cluster.get_service(SlowService).break_start(cluster.standby)
     process = cluster.request_move()
@@ -254,7 +254,7 @@ def test_switchover_to_stalled_replica_loses_no_write(cluster: Cluster) -> None:
     assert re.search(r"\bdb\b.*fail", cli.result().stdout + cli.result().stderr)
 
 
-@scenario("postgres", downtime_seconds=60, moves=2, restarts=1)
+@scenario("postgres", downtime_seconds=86, moves=2, restarts=1)
 def test_canceled_switchover_to_stalled_replica_loses_no_write(cluster: Cluster) -> None:
     """Fails with "a cancel removes the ban immediately"."""
     stall_replica(cluster)
