@@ -114,7 +114,8 @@ class Demo:
 
     def _would_fail_over(self) -> bool:
         """Return False while a node that has just started reports that it cannot take over."""
-        request = {"action": "failover", "cluster": CLUSTER_ID, "dry_run": True}
+        target = min(set(self.cluster.nodes) - {self.world.holder()})
+        request = {"action": "failover", "cluster": CLUSTER_ID, "target": target, "dry_run": True}
         return (self.aws.invoke("Api", request).result or {}).get("outcome") == "would-move"
 
     def _has_current_reports(self) -> bool:
