@@ -55,6 +55,24 @@ def test_reports_at_normal_agent_rates_are_never_dropped(harness: LimiterHarness
     assert harness.logged == []
 
 
+def test_highest_agent_rate_passes_on_both_transports(harness: LimiterHarness) -> None:
+    """A claim is reported four times per second for 30 s, and each change adds a report."""
+    for per_second, seconds in [(5, 29), (1, 300)] * 3:
+        for _ in range(per_second * seconds):
+            harness.sent, harness.now_ms = harness.sent + 1, harness.now_ms + 1_000 // per_second
+            assert not harness.is_dropped(harness.sent), "via the function URL"
+            assert not harness.is_dropped(harness.sent), "via EventBridge"
+
+
+@pytest.mark.parametrize("share", [1.0, 0.5])
+def test_node_above_the_limit_loses_only_its_excess_reports(
+    harness: LimiterHarness, share: float
+) -> None:
+    harness.send_reports(120, 10, share)
+    for _ in range(60):
+        assert harness.send_reports(2, 10, share) == pytest.approx(10 * share, abs=1)
+
+
 def test_backlog_of_one_minute_is_accepted_in_one_burst(harness: LimiterHarness) -> None:
     assert not any(harness.is_dropped(seq) for seq in range(60 * 4))
 
@@ -66,13 +84,15 @@ def test_flood_is_dropped_even_if_this_environment_receives_only_a_small_share(
     """If each throttled write takes 0.5 s, an environment receives only two reports per second."""
     assert harness.send_reports(1, 500, share) <= 305
     harness.logged.clear()
-    assert harness.send_reports(60, 500, share) == 0
+    # Each accepted report is charged for the reports that other environments have received.
+    assert harness.send_reports(60, 500, share) <= 60 * TOKENS_PER_SECOND * share + 1
     assert 0 < len(harness.logged) <= 60_000 / DROP_LOG_INTERVAL_MS + 1
     reason, message = harness.logged[-1]
-    prefix = f"{5_000 * share:.0f} reports of i-00000000000000001 dropped"
-    assert (reason, message) == (
+    count, _, rest = message.partition(" ")
+    assert int(count) == pytest.approx(5_000 * share, rel=0.03)
+    assert (reason, rest) == (
         "rate_limited",
-        f"{prefix}: more than {TOKENS_PER_SECOND:g} a second",
+        f"reports of i-00000000000000001 dropped: more than {TOKENS_PER_SECOND:g} a second",
     )
     assert not harness.is_dropped(1, node=2), "another node's report must be accepted"
     harness.now_ms += 1_000

@@ -20,7 +20,7 @@ from eip_contract.report import NodeReport, ReportRejected
 from eip_arbiter.decision.models import MAX_INCARNATION_AHEAD_SECONDS
 
 TOKENS_PER_SECOND = 5.0
-"""The refill rate of a token bucket. An agent sends at most four reports per second."""
+"""The refill rate of a token bucket. An agent sends up to four reports per second, plus changes."""
 
 BUCKET_CAPACITY = 300.0
 """The size of a token bucket, which allows for a backlog of one minute that arrives all at once.
@@ -131,16 +131,19 @@ class ReportLimiter:
         return bucket
 
     def _charge(self, bucket: _TokenBucket, cost: int, description: str) -> bool:
-        """Take `cost` tokens from a bucket, and return True if the bucket had too few.
+        """Take `cost` tokens from a bucket, or take none and return True if it has too few.
 
+        A dropped event costs nothing, so a sender above the limit loses only its excess events.
         Drops are counted and logged periodically. `description` names the events in that message.
         """
         now_ms = self.clock()
         # The elapsed time can be negative, because the clock can step backward.
         refill = max(0, now_ms - bucket.updated_at_ms) * TOKENS_PER_SECOND / 1000
-        balance = bucket.tokens + refill - cost
-        bucket.tokens, bucket.updated_at_ms = min(BUCKET_CAPACITY, max(0.0, balance)), now_ms
-        if balance >= 0.0:
+        available = bucket.tokens + refill
+        is_allowed = available >= cost
+        balance = available - cost if is_allowed else available
+        bucket.tokens, bucket.updated_at_ms = min(BUCKET_CAPACITY, balance), now_ms
+        if is_allowed:
             return False
         bucket.drop_count += 1
         # Log the drops if the log interval has passed, or if the clock has stepped backward.
