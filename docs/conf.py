@@ -36,7 +36,6 @@ NAVIGATION = {
         "docs/internals/architecture",
         "docs/internals/rules",
         "docs/internals/switchover",
-        "docs/internals/merge",
         "docs/internals/aws-assumptions",
         "docs/internals/testing",
         "docs/internals/benchmarks",

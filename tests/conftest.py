@@ -54,11 +54,9 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Give a worker a high priority while it runs a test that has real timeouts."""
     if hasattr(item.config, "workerinput"):
-        # Some of the agent's unit tests run real threads with real timeouts.
-        uses_threads = _is_in(item.path, ("unit/agent",))
         uses_emulator = "module_aws" in getattr(item, "fixturenames", ())
         is_cpu_bound = _is_in(item.path, CPU_BOUND_FOLDERS)
-        set_session_priority(high=uses_threads or uses_emulator or not is_cpu_bound)
+        set_session_priority(high=uses_emulator or not is_cpu_bound)
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:

@@ -24,7 +24,6 @@ from tools.source_tree import ROOT
 RUN = f"{os.path.relpath(sys.executable, ROOT)} -m"
 PYTEST = f"{RUN} pytest"
 PARALLEL = "-n 4 --dist loadfile --no-loadscope-reorder"
-RANDOM_CIBS = "tests/e2e/pacemaker/doctor/test_random_cibs.py"
 
 # The test paths come last in each pytest command, so that `run_command` can replace them.
 FIXED_PARTS = {
@@ -42,7 +41,6 @@ RANDOM_PARTS = {
     "hostile": [
         f"{RUN} tests.support.agent.hostile --inputs 20000 --seed $SEED --python $AGENT_PYTHON",
         f"{PYTEST} --hypothesis-profile=soak --hypothesis-seed=$SEED tests/unit",
-        f"CIB_FIRST_SEED=$SEED CIB_SEEDS=50 {PYTEST} {RANDOM_CIBS}",
     ],
 }
 

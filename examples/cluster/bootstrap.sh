@@ -216,6 +216,11 @@ start() {
     fi
 }
 
+# Create a Pacemaker resource unless it exists. Usage: create_resource ID AGENT [PARAMETER=VALUE]...
+create_resource() {
+    crm_resource --resource "$1" --query-xml >/dev/null 2>&1 || pcs resource create "$@"
+}
+
 cluster() {
     read_settings
     log "waiting for both nodes"
@@ -231,7 +236,14 @@ cluster() {
     fi
     pcs property set stonith-enabled=false no-quorum-policy=ignore
     pcs resource defaults update resource-stickiness=INFINITY migration-threshold=1
-    # Each attempt waits a minute for both agents. A new IAM role can take several minutes to work.
+    # The web page runs on both nodes, so the Elastic IP follows a placeholder. In a real cluster, it
+    # follows the resource of your service. The group keeps both IPs on the same node.
+    create_resource eip ocf:pacemaker:Dummy --group example
+    if [ -n "$overlay_address" ]; then
+        # Linux accepts traffic for a local address on any interface, and every node has lo.
+        create_resource vip ocf:heartbeat:IPaddr2 "ip=$overlay_address" cidr_netmask=32 nic=lo --group example
+    fi
+    # Each attempt waits a minute for the agent. A new IAM role can take several minutes to work.
     for try in 1 2 3 4 5; do
         eip-agent setup --yes && break
         [ "$try" != 5 ] || fail "Pacemaker is not set up. Fix the error above, then run: sh $0 cluster"

@@ -59,8 +59,6 @@ def main() -> None:
     arguments = parser.parse_intermixed_args()
     if os.geteuid() != 0:
         sys.exit(f"eip-agent: installation requires root. Run: sudo sh {sys.argv[0]}")
-    if not Path("/usr/bin/python3").exists():
-        sys.exit("eip-agent: the resource agent needs /usr/bin/python3. Install python3 first.")
     os.umask(0o022)
     os.environ.update(LC_ALL="C", PATH=os.environ.get("PATH", os.defpath) + ":/usr/sbin:/sbin")
     acquire_lock()
@@ -146,15 +144,10 @@ def apply_settings(config: bytes, assignments: list[str]) -> bytes:
             problems = str(error).replace(candidate.name, str(CONFIG_PATH))
             sys.exit(f"eip-agent: invalid configuration. Nothing was changed. {problems}")
     # `cluster_id` selects the node's cluster. `table` selects its arbiter, the AWS stack that moves
-    # the floating IP. Changing either has two conditions: no floating IP resource is running on
-    # this node, and the agent's service is disabled or not installed.
+    # the floating IP. Either may change only if the agent's service is disabled or missing.
     for name in ("cluster_id", "table"):
         if old_settings.get(name) and old_settings[name] != new_settings[name]:
-            has_running_resource = any(Path("/run/resource-agents").glob("eip-arbiter-*.state"))
-            if has_running_resource or run_command("systemctl", "is-enabled", UNIT)[1] not in (
-                "disabled",
-                "not-found",
-            ):
+            if run_command("systemctl", "is-enabled", UNIT)[1] not in ("disabled", "not-found"):
                 sys.exit(
                     f"eip-agent: this node has {name} {old_settings[name]}, "
                     f"not {new_settings[name]}. Nothing was changed.\n"

@@ -29,7 +29,6 @@ STATIC_FILES = (
     # This example is not installed in /usr/share/doc, because minimal images omit that directory.
     (PROJECT_DIR / "examples/cluster/bootstrap.sh", f"{LIB_DIR}/example-cluster-bootstrap", 0o755),
     (NODE_AGENT_DIR / "etc/eip-agent.conf", "etc/eip-agent/eip-agent.conf", 0o644),
-    (NODE_AGENT_DIR / "ocf/eip", "usr/lib/ocf/resource.d/eip-arbiter/eip", 0o755),
     (NODE_AGENT_DIR / "systemd/eip-agent.service", f"{UNIT_DIR}/eip-agent.service", 0o644),
     (
         NODE_AGENT_DIR / "systemd/eip-metadata-guard.service",
@@ -130,7 +129,7 @@ set -- remove
 if [ -e /{UNIT_DIR}/eip-agent.service ]; then
 {prerm}fi
 rm -f {" ".join(external_paths)}
-rmdir /usr/lib/ocf/resource.d/eip-arbiter /{UNIT_DIR}/nftables.service.d 2>/dev/null || :
+rmdir /{UNIT_DIR}/nftables.service.d 2>/dev/null || :
 {postrm}rm -rf /{LIB_DIR}
 echo "Removed eip-agent. Its configuration remains in /etc/eip-agent."
 """.encode()

@@ -295,7 +295,7 @@ def test_planned_stop_moves_the_ip_once(example: ExampleCluster) -> None:
     before = len(example.aws.journal.moves())
     cluster.stop(active)
     cluster.wait_started("eip", standby)
-    assert example.world.holder() == standby
+    cluster.wait_until(lambda: example.world.holder() == standby, f"the IP moves to {standby}")
     moves = example.aws.journal.moves()[before:]
     assert [m.operation for m in moves] == ["AssociateAddress"]
     assert moves[0].principal in ARBITRATION_FUNCTIONS

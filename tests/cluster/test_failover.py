@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
+
 import pytest
 
 from tests.cluster.harness.cluster import Cluster
+from tests.cluster.harness.faults import INJECTORS
 from tests.cluster.harness.scenario import ONE_FENCED_MOVE, ONE_MOVE, KnownDefect, scenario
 
-# This outlasts the longest monitor interval of any IP resource, which is 60 s.
+# This outlasts the longest monitor interval of any stock agent, which is 60 s.
 AWS_OUTAGE_SECONDS = 70
 NO_FALLBACK = KnownDefect("Nothing moves the IP while the arbiter is down", "downtime_seconds")
 
@@ -51,6 +54,22 @@ def test_client_notices_nothing_when_all_agents_crash(cluster: Cluster) -> None:
     for node in cluster.nodes:
         cluster.start_agent(node)
     cluster.observe()
+    assert cluster.pacemaker.list_failed_actions() == []
+
+
+@scenario("web", "postgres")
+def test_client_notices_nothing_when_credentials_and_aws_fail(cluster: Cluster) -> None:
+    """For five minutes, the nodes have expired credentials, and then no access to AWS either."""
+    with contextlib.ExitStack() as faults:
+        for node in cluster.nodes:
+            principal = cluster.world.nodes[node].principal
+            cluster.aws.faults.set("error", principal=principal, code="ExpiredToken", status=403)
+            faults.enter_context(INJECTORS["metadata_refused"](cluster.environment, node))
+        cluster.observe(150)
+        assert "ExpiredToken" in cluster.run("eip-agent status || true", cluster.active)
+        cluster.block_aws(*cluster.nodes)
+        cluster.observe(150)
+    assert cluster.pacemaker.list_failed_actions() == []
 
 
 @scenario("reference", "overlay")
@@ -72,17 +91,7 @@ def test_service_fails_over_while_arbiter_is_down(cluster: Cluster, aws_service:
     cluster.wait_until_served(cluster.standby)
 
 
-@scenario(
-    "redis",
-    has_control=True,
-    known_defect=KnownDefect(
-        "A fenced node that reaches AWS keeps the IP",
-        "downtime_seconds",
-        may_also_fail=["down_opens"],
-    ),
-    downtime_seconds=70,
-    **ONE_FENCED_MOVE,
-)
+@scenario("redis", has_control=True, downtime_seconds=70, **ONE_FENCED_MOVE)
 def test_ip_leaves_fenced_node_that_stays_powered_on(cluster: Cluster) -> None:
     cluster.fencing.use_network_fencing(survivor=cluster.standby)
     cluster.block_clients(cluster.active)

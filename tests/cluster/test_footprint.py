@@ -1,6 +1,6 @@
 """The memory and CPU use of an idle agent, which `make bench` publishes.
 
-The figures come from /proc, as those of `ps` do. They depend on the machine, so they have no limit.
+The figures come from /proc, as those of `ps` do. The limits exclude the agent's subprocesses.
 """
 
 from __future__ import annotations
@@ -17,6 +17,8 @@ from tests.cluster.harness.scenario import scenario
 WARM_UP_SECONDS = 80
 # This is a multiple of the agent's intervals, so that infrequent tasks have their true share.
 IDLE_MINUTES = 4
+MAX_RESIDENT_MB = 32
+MAX_OWN_CPU_PERCENT = 1
 
 
 def read_cpu_seconds(pid: int) -> tuple[float, float]:
@@ -33,18 +35,11 @@ class Meter:
     def __init__(self, cluster: Cluster, node: str) -> None:
         # A daemon is older than any short-lived process with the same name.
         self._agent_pid = min(cluster.machines.node(node).pids("eip-agent"))
-        self._executor_pid = min(cluster.machines.node(node).pids("pacemaker-execd"))
         self._started_at, self._initial_seconds = time.monotonic(), self._read_counters()
 
     def _read_counters(self) -> dict[str, float]:
         own, commands = read_cpu_seconds(self._agent_pid)
-        _, monitors = read_cpu_seconds(self._executor_pid)
-        return {
-            "own_cpu_percent": own,
-            "cpu_percent": own + commands,
-            "monitor_cpu_percent": monitors,
-            "total_cpu_percent": own + commands + monitors,
-        }
+        return {"own_cpu_percent": own, "cpu_percent": own + commands}
 
     def measure(self) -> dict[str, float]:
         elapsed_seconds = time.monotonic() - self._started_at
@@ -57,7 +52,7 @@ class Meter:
 
 
 @scenario("reference")
-def test_idle_agents_keep_running_and_are_measured(
+def test_idle_agents_stay_within_their_limits(
     cluster: Cluster, record_property: Callable[[str, object], None]
 ) -> None:
     cluster.observe(WARM_UP_SECONDS)
@@ -68,3 +63,6 @@ def test_idle_agents_keep_running_and_are_measured(
     record_property("footprint", footprint)
     print(footprint)  # noqa: T201 - `pytest -rP` shows the figures.
     assert all(footprint["active"].values()), "A figure of zero means that a wrong process was read"
+    for figures in footprint.values():
+        assert figures["resident_mb"] < MAX_RESIDENT_MB
+        assert figures["own_cpu_percent"] < MAX_OWN_CPU_PERCENT

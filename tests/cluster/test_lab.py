@@ -192,7 +192,7 @@ def test_each_aws_block_mode_causes_the_expected_connection_error(machines: Real
 
 
 def test_install_writes_only_to_the_disks_of_the_nodes(machines: RealCluster) -> None:
-    path = "/usr/lib/ocf/resource.d/eip-arbiter/eip"
+    path = "/usr/lib/ocf/resource.d/lab/greeter"
     machines.install(path, '#!/bin/sh\necho "$GREETING"\n', mode=0o755)
     for node in machines.nodes:
         assert machines.run(node, [path], env={"GREETING": "x"}).stdout == "x\n"

@@ -1,15 +1,17 @@
 """Partitions, and what the client sees when they merge or when a node dies during one.
 
 Pacemaker prefers n1 if a resource is active on multiple nodes, so n2 has the IP at each merge.
+Without fencing, the standby node also starts the service during a partition, which counts as one
+restart although no client reaches it.
 """
 
 from __future__ import annotations
 
 import pytest
 
-from tests.cluster.harness import IP_RESOURCE
 from tests.cluster.harness.cluster import Cluster
 from tests.cluster.harness.scenario import ONE_MOVE, scenario
+from tests.cluster.harness.services.web import SlowService
 
 # Longer than the monitor interval of `awseip`, whose two instances then compete for the IP.
 PARTITION_SECONDS = 25
@@ -18,12 +20,13 @@ SHORT_PARTITION_SECONDS = 8
 
 
 def partition_until_cluster_reacts(cluster: Cluster) -> None:
-    """Disconnect the standby node, and wait until it is fenced or tries to start the IP."""
+    """Disconnect the standby node, and wait until it is fenced or starts the service."""
     cluster.partition(cluster.standby)
     if cluster.fencing.is_enabled:
         cluster.wait(lambda: cluster.fencing.fenced, "a node is fenced")
     else:
-        cluster.wait_for_log(f"execution of start operation for {IP_RESOURCE} on {cluster.standby}")
+        resource = cluster.service.resource
+        cluster.wait_for_log(f"Result of start operation for {resource} on {cluster.standby}")
 
 
 def merge(cluster: Cluster, dc: str = "") -> None:
@@ -35,7 +38,8 @@ def merge(cluster: Cluster, dc: str = "") -> None:
     assert dc in ("", view.dc), "The other node has won the election"
 
 
-@scenario("web", has_control=True, active_node="n2")
+@scenario("web", has_control=True, active_node="n2", restarts=1)
+@scenario("reference", "overlay", "two-ips", active_node="n2", restarts=1)
 @scenario("postgres", has_control=True, fenced_nodes=1)
 def test_client_notices_nothing_of_partition_and_merge(cluster: Cluster) -> None:
     partition_until_cluster_reacts(cluster)
@@ -44,15 +48,13 @@ def test_client_notices_nothing_of_partition_and_merge(cluster: Cluster) -> None
 
 
 @pytest.mark.parametrize("dc", ["n1", "n2"])
-@scenario("web", active_node="n2")
+@scenario("web", active_node="n2", restarts=1)
 def test_client_notices_nothing_of_merge_while_dynamodb_is_down(cluster: Cluster, dc: str) -> None:
     cluster.pacemaker.favor_in_elections(dc)
     cluster.fail_aws_service("dynamodb")
     partition_until_cluster_reacts(cluster)
     cluster.observe(5)
     merge(cluster, dc)
-    # A start of the IP that was waiting at the merge times out after 60 s.
-    cluster.observe(45)
 
 
 @scenario("postgres", fenced_nodes=1)
@@ -62,20 +64,19 @@ def test_client_notices_nothing_of_fencing_while_dynamodb_is_down(cluster: Clust
     merge(cluster)
 
 
-@scenario("web", in_ci=True, active_node="n2")
+@scenario("web", in_ci=True, active_node="n2", restarts=1)
 def test_client_notices_nothing_of_short_partition(cluster: Cluster) -> None:
     cluster.partition(cluster.standby)
     cluster.observe(SHORT_PARTITION_SECONDS)
     merge(cluster)
 
 
-@scenario("web", active_node="n2")
+@scenario("web", active_node="n2", restarts=1)
 def test_client_notices_nothing_of_short_partition_without_aws(cluster: Cluster) -> None:
     cluster.block_aws(*cluster.nodes)
     cluster.partition(cluster.standby)
     cluster.observe(SHORT_PARTITION_SECONDS)
     merge(cluster)
-    cluster.observe(45)
 
 
 @pytest.mark.parametrize("dc", ["n1", "n2"])
@@ -106,8 +107,7 @@ def test_standby_node_takes_over_from_isolated_active_node(cluster: Cluster) -> 
 
 @scenario("web", has_control=True, downtime_seconds=42, **ONE_MOVE)
 def test_service_fails_over_after_partition_and_power_loss(cluster: Cluster) -> None:
-    cluster.partition(cluster.standby)
-    cluster.wait_for_log(f"Result of start operation for {IP_RESOURCE} on {cluster.standby}")
+    partition_until_cluster_reacts(cluster)
     cluster.power_off(cluster.active)
     cluster.wait_until_served(cluster.standby)
 
@@ -120,3 +120,27 @@ def test_replica_takes_over_after_partition_and_power_loss(cluster: Cluster) -> 
     cluster.observe(5)  # The primary has not yet noticed the partition, so it fences no node.
     cluster.power_off(cluster.active)
     cluster.wait_until_served(cluster.standby)
+
+
+@scenario("two-ips", downtime_seconds=60, moves=1, restarts=2)
+def test_ip_leaves_partition_whose_service_is_down(cluster: Cluster) -> None:
+    """The followed resource stays started on the active node, because it is first in its group."""
+    partition_until_cluster_reacts(cluster)
+    cluster.get_service(SlowService).break_start(cluster.active)
+    cluster.service.crash(cluster.active)
+    cluster.wait_until_served(cluster.standby)
+    cluster.observe(5)
+    merge(cluster)  # Pacemaker restarts the rest of a group that is partly active on both nodes.
+
+
+@scenario("web", downtime_seconds=42, **ONE_MOVE)
+def test_survivor_gets_the_ip_although_it_cannot_run_a_colocated_resource(cluster: Cluster) -> None:
+    cluster.run("pcs resource create backup ocf:pacemaker:Dummy --disabled")
+    cluster.run("pcs constraint colocation add backup with website")
+    cluster.run(f"crm_resource --ban --resource backup --node {cluster.standby}")
+    cluster.run("pcs resource enable backup --wait")
+    partition_until_cluster_reacts(cluster)
+    cluster.observe()
+    cluster.power_off(cluster.active)
+    cluster.wait_until_served(cluster.standby)
+    cluster.run("crm_resource --clear --resource backup")

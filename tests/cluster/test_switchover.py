@@ -11,14 +11,14 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.cluster.harness import IP_RESOURCE
 from tests.cluster.harness.cluster import Cluster
-from tests.cluster.harness.scenario import ONE_MOVE, KnownDefect, scenario
+from tests.cluster.harness.scenario import ONE_MOVE, scenario
 from tests.cluster.harness.services.postgres import Postgres
 from tests.cluster.harness.services.redis import Redis
 from tests.cluster.harness.services.web import PORT, SLOW_AGENT, SlowService
 from tools.lab.deployment import CLUSTER_ID
 
+DENIED = "UnauthorizedOperation"
 MIN_UNREPLICATED_ROWS = 20
 # This is longer than the agents' report interval of 10 s, so any periodic change of the CIB would
 # abort the transition during the demotion.
@@ -33,7 +33,9 @@ def begin_slow_switchover(cluster: Cluster, stop_seconds: float) -> None:
 
 
 def cancel(cluster: Cluster) -> None:
-    process = cluster.run_cli("cancel", CLUSTER_ID, f"--resource={IP_RESOURCE}", "--yes")
+    process = cluster.run_cli(
+        "cancel", CLUSTER_ID, f"--resource={cluster.followed_resource}", "--yes"
+    )
     assert process.returncode == 0
 
 
@@ -129,18 +131,39 @@ def test_probe_measures_the_gap_that_the_client_sees(cluster: Cluster) -> None:
     assert cluster.measure_gaps() == [pytest.approx(probe_gap, abs=0.5)]
 
 
+@scenario("web", "two-ips", downtime_seconds=22, **ONE_MOVE)
+@scenario("postgres", downtime_seconds=26, **ONE_MOVE)
+def test_ip_follows_service_to_node_whose_agent_is_dead(cluster: Cluster) -> None:
+    cluster.kill_agent(cluster.standby)
+    move_with_pacemaker(cluster)
+    cluster.wait_until_served(cluster.standby)
+    cluster.wait_until_idle()
+    clear_move(cluster)
+    cluster.observe()
+
+
+@scenario("two-ips", downtime_seconds=50, restarts=2)
+def test_service_returns_if_ec2_denies_the_move(cluster: Cluster) -> None:
+    begin_slow_switchover(cluster, stop_seconds=3)
+    cluster.aws.faults.set("error", service="ec2", code=DENIED, status=403)
+    cluster.wait(lambda: cluster.service.is_active(cluster.standby), "the service has moved")
+    cluster.wait_until_served(cluster.active)
+    cluster.wait_until_unbanned()
+
+
 # Rule 1: A move begins with one CIB change.
 
 
 @scenario("two-ips", in_ci=True, downtime_seconds=52, **ONE_MOVE)
-def test_move_changes_configuration_twice_even_if_agent_restarts(cluster: Cluster) -> None:
+def test_ban_is_written_once_even_if_agent_restarts(cluster: Cluster) -> None:
     begin_slow_switchover(cluster, stop_seconds=15)
     cluster.observe(8)  # Give both the first agent and its successor time to renew the ban.
     cluster.kill_agent(cluster.standby)
     cluster.start_agent(cluster.standby)
     cluster.wait_until_served(cluster.standby)
     cluster.wait_until_unbanned()
-    assert cluster.pacemaker.count_configuration_changes() == len(["add ban", "remove ban"])
+    changes = ["add the ban", "prefer the new active node", "remove the ban"]
+    assert cluster.pacemaker.count_configuration_changes() == len(changes)
 
 
 @scenario("web", downtime_seconds=16, **ONE_MOVE)
@@ -273,12 +296,9 @@ def test_manual_move_to_stalled_replica_loses_no_write_if_primary_loses_aws(
     move_with_pacemaker(cluster)
     wait_for_demotion(cluster)
     cluster.block_aws(cluster.active, mode="refuse")
-    finish_demotion(cluster, seconds=30)  # By then, the agent wants to record that in the CIB.
+    finish_demotion(cluster, seconds=30)
     cluster.restore_aws()
     expect_refused_promotion(cluster)
-
-
-# Rule 4: An IP that follows a promoted instance starts after the promotion.
 
 
 @scenario("postgres", downtime_seconds=130, moves=2, restarts=1)
@@ -288,7 +308,7 @@ def test_switchover_to_stalled_replica_loses_no_write_if_target_loses_aws(cluste
     cluster.wait_for_log("Actions: Demote")
     cluster.block_aws(cluster.standby)
     wait_for_demotion(cluster)
-    finish_demotion(cluster, seconds=35)  # Without the order, the IP's start has failed by then.
+    finish_demotion(cluster, seconds=35)  # By then, the target's agent wants to remove the ban.
     expect_refused_promotion(cluster)
 
 
@@ -298,13 +318,15 @@ def test_switchover_to_stalled_replica_loses_no_write_if_target_loses_aws(cluste
 @scenario(
     "redis",
     has_control=True,
-    known_defect=KnownDefect("Stopping the IP's resource does not keep clients out", "lost_writes"),
     downtime_seconds=80,
     moves=2,  # After the ban has ended, Pacemaker can promote the old primary again.
     restarts=2,
 )
 def test_crash_of_primary_during_switchover_loses_no_write(cluster: Cluster) -> None:
-    """Pacemaker restarts the old primary, which accepts writes until its agent demotes it."""
+    """Pacemaker restarts the old primary, which accepts writes until its agent demotes it.
+
+    The IPaddr2 resource keeps the client out during that time, as a stopped `awseip` does.
+    """
     cluster.get_service(Redis).delay_resource_agent(cluster.active, seconds=0.5)
     if cluster.has_arbiter:
         cluster.request_move("--no-wait")

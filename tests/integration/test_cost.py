@@ -6,10 +6,12 @@ import collections
 from dataclasses import replace
 from typing import Any
 
+from eip_arbiter.aws import codec
 from eip_arbiter.decision.models import FailoverRequest
 from eip_arbiter.decision.transition import MAX_ENDED_REQUESTS
 from eip_contract.report import RequestProgress
 from eip_contract.service import ServiceInstance, ServiceStatus
+from eip_contract.state import to_attribute
 
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import rules
@@ -43,7 +45,7 @@ def test_planned_failover_costs_two_state_writes_one_ec2_call_one_history_write_
 ) -> None:
     cluster.settle_on_n1()
     since = aws.journal.now()
-    cluster.send(cluster.report("n1", cause="release", for_ms=0, public_ips=(cluster.public_ip,)))
+    cluster.send(cluster.report("n1", for_ms=0, public_ips=(cluster.public_ip,)))
     granted = cluster.send(cluster.claims("n2", lost=()))
     assert rules(granted) == ["R061", "R061"]
     cluster.send(cluster.runs("n2"))
@@ -131,10 +133,12 @@ def test_two_node_item_fits_one_write_unit_after_many_failover_requests(
         local.deliver(cluster.runs(target))  # The agent has read that the request has ended.
     assert len(cluster.address.ended_requests) == MAX_ENDED_REQUESTS
     assert item_bytes(cluster.item()) - before < 150
-    service = ServiceStatus((ServiceInstance(target),))
+    service = ServiceStatus((ServiceInstance(target),), active_on=(target,))
     local.deliver(cluster.runs(target, service=replace(service, resources=("eip", "nginx"))))
     local.deliver(cluster.stands_by("n1" if target == "n2" else "n2", service=service))
-    assert item_bytes(cluster.item()) < WRITE_UNIT_BYTES
+    # A past failover can leave the time of a gap in the item.
+    gap = {codec.GAPS: to_attribute({"eip": local.now_ms})}
+    assert item_bytes({**cluster.item(), **gap}) < WRITE_UNIT_BYTES
 
 
 def test_two_node_item_fits_one_write_unit_in_split_brain_and_barely_exceeds_it_when_full(
@@ -159,7 +163,10 @@ def test_two_node_item_fits_one_write_unit_in_split_brain_and_barely_exceeds_it_
         until_ms=until_ms,
     )
     largest_address = replace(
-        state.addresses["eip"], request=pending_request, consecutive_failovers=100
+        state.addresses["eip"],
+        request=pending_request,
+        consecutive_failovers=100,
+        split_brain_claimant=cluster.instance("n2"),
     )
     write_address(local.arbiter.store, state, largest_address)
     item = cluster.item()

@@ -68,7 +68,7 @@ def test_lines_have_rfc_3339_timestamps_and_the_dashboard_shows_decisions_and_fa
     """Lambda honors a line's level only if the line has an RFC 3339 timestamp."""
     cluster.settle_on_n1()
     aws.faults.set("throttle", principal="Arbitration", operation="AssociateAddress")
-    cluster.send(cluster.report("n1", cause="release", resources={"eip": STOPPED}))
+    cluster.send(cluster.report("n1", resources={"eip": STOPPED}))
     claim = cluster.claims("n2", lost=())
     older = replace(claim, incarnation=0)
     log_lines = [*lines(cluster.send(claim)), *lines(cluster.send(older))]
@@ -93,7 +93,7 @@ def test_each_function_logs_its_own_request_id_and_the_location_of_the_caller(
     aws: AwsEmulator, cluster: Cluster
 ) -> None:
     cluster.settle_on_n1()
-    cluster.send(cluster.report("n1", cause="release", resources={"eip": STOPPED}))
+    cluster.send(cluster.report("n1", resources={"eip": STOPPED}))
     claim = cluster.claims("n2", lost=())
     moved = cluster.send(claim)
     # Each function runs twice, so that a request ID left over from an earlier invocation shows.

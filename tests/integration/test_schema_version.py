@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from eip_agent.arbiter_client import parse_status_response
+from eip_agent.arbiter import _parse_status
 from eip_agent.aws.http import AwsError
 from eip_arbiter.api.handler import ACTIONS
 from eip_arbiter.api.requests import RefusedError
@@ -135,9 +135,10 @@ def test_reconciler_skips_an_item_with_another_version_and_checks_the_other_clus
 ) -> None:
     refused = new_cluster()
     local.settle_on_n1(refused)
-    local.deliver(refused.report("n1", cause="release"))
+    local.deliver(refused.report("n1"))
     # The invocation crashes after it has committed the grant, so the reconciler would move the IP.
-    local.run_and_crash(2, lambda: local.deliver(refused.claims("n2", lost=())))
+    claim = refused.claims("n2", lost=(), next_report_within_ms=60_000)
+    local.run_and_crash(2, lambda: local.deliver(claim))
     error = store_version(refused, "missing")
     gauges: dict[str, float] = {}
     store = DynamoDbFleetStore(local.dynamodb, refused.table_name)
@@ -166,4 +167,4 @@ def test_reconciler_skips_an_item_with_another_version_and_checks_the_other_clus
 @pytest.mark.parametrize("attribute", [{"N": "4.5"}, {"SS": ["4"]}, {"NULL": True}, {"L": []}])
 def test_agent_names_the_required_version_for_any_attribute_type(attribute: Any) -> None:
     with pytest.raises(AwsError, match=f"but version {SCHEMA_VERSION} is required"):
-        parse_status_response({"Item": {SCHEMA: attribute}})
+        _parse_status({"Item": {SCHEMA: attribute}})

@@ -1,19 +1,16 @@
-"""Deterministic simulation of the shipped arbiter, agent and resource agent in virtual time.
+"""A deterministic simulation of the shipped arbiter and agent in virtual time.
 
-Shipped code:
-    The arbiter: decision, commit, move, reconciliation and the operator's commands.
-    The agent: `Agent` with its own wiring, threads and intervals, from `start` to `shut_down`.
-    The resource agent `ocf/eip`, except for its files, its socket and its metadata request.
+A seed determines a *plan*: a cluster and a few *episodes*. Each episode injects faults into the
+healthy cluster, ends them, and waits for the recovery. Read the modules in this order:
 
-Fakes:
-    AWS: EC2, DynamoDB's conditional writes (`memory_store`), EventBridge and Lambda.
-    Pacemaker and Corosync.
-    The agent's `Environment`: clocks, threads, files and socket (`fake_machine`), the cluster's
-    tools (`fake_tools`), and the clients for AWS and the metadata service (`fake_aws`).
+    checks: What is checked.
+    faults: What can go wrong.
+    plans: How a seed chooses a cluster and its faults.
+    world: The cluster, its AWS region, and what a client sees.
+    safety: The checks that apply at all times.
+    episodes: Runs a plan, and checks the recovery and the deadlines.
+    model: The fakes of AWS, Pacemaker and Corosync.
 
-Agent code that does not run here: the command line and signal handling, HTTP and request signing,
-the socket server, the parser of `crm_mon`'s XML and the lookup of the node's name, the forecast
-with `crm_simulate`, and the calls to Corosync's libraries. The simulated agents are configured
-without `unreachable_command`. The service graph does not run either, so no part of a service is
-ever reported as missing.
+The arbiter runs from its Lambda handlers down to its ports. The agent runs its tasks, schedules and
+decisions. Its `daemon` module and its clients for Pacemaker and AWS do not run here.
 """

@@ -1,70 +1,38 @@
 """An outage of the arbiter must not move the IP away from a healthy active node (invariant I10).
 
-In each scenario, two nodes lose contact with each other. Both stay healthy and keep sending
-reports, and the standby node claims the IP.
+Two nodes lose contact with each other. Both keep sending reports, and the standby node claims the
+IP. After an outage, a claim (four per second) usually arrives before the active node's next report.
 """
 
 from __future__ import annotations
 
 import pytest
 
-from tests.simulation.invariants import queries
-from tests.simulation.scripted_run import ScriptedRun
+from tests.simulation.episodes import run_scenario
+from tests.simulation.faults import Fault
+from tests.simulation.model.pacemaker import Options
+from tests.simulation.plans import Plan
 
-OUTAGE_SECONDS = 15
-SECONDS_UNTIL_CLAIM = 5.5
-"""By this time after the partition, the standby node has just begun to claim the IP."""
-
-
-class FalsePositiveError(Exception):
-    """The arbiter treated a healthy active node as silent (rule R070), and moved its IP."""
+PLAN = Plan(options=Options(token_seconds=3.0))
+PARTITION = Fault("partition", at=1.0, seconds=40.0)
 
 
-def start_cluster(seed: int) -> ScriptedRun:
-    return ScriptedRun(seed, token_seconds=3.0, has_function_url=True)
-
-
-def check_active_node_keeps_ip(sim: ScriptedRun) -> None:
-    """Run for ten more seconds, and check that the standby node's claim has no effect."""
-    (standby_node,), term = sim.others, sim.term
-    assert sim.is_serving(sim.active)
-    assert (standby_node.instance_id, "eip") in sim.world.observer.starts, "there was no claim"
-    sim.advance(10)
-    address = queries.get_address(sim.world.observer, sim.cluster.cluster_id, "eip")
-    if (address.holder, address.rule) == (standby_node.instance_id, "R070"):
-        raise FalsePositiveError
-    assert sim.term == term
-    assert sim.is_serving(sim.active)
-
-
-def test_partition_without_an_outage_does_not_move_the_ip(seed: int) -> None:
-    sim = start_cluster(seed)
-    sim.partition_active()
-    sim.advance(SECONDS_UNTIL_CLAIM + OUTAGE_SECONDS)
-    check_active_node_keeps_ip(sim)
-
-
-def test_dynamodb_outage_that_begins_before_a_partition_does_not_move_the_ip(seed: int) -> None:
-    sim = start_cluster(seed)
-    sim.world.error_rates.begin("dynamodb_error", 1.0)
-    sim.advance(1)
-    sim.partition_active()
-    sim.advance(OUTAGE_SECONDS - 1)
-    sim.world.error_rates.end("dynamodb_error", 1.0)
-    check_active_node_keeps_ip(sim)
-
-
-@pytest.mark.xfail(
-    strict=True,
-    raises=FalsePositiveError,
-    reason="the arbiter counts its own outage as the active node's silence",
+@pytest.mark.parametrize(
+    ("kind", "at", "seconds"),
+    [("dynamodb_outage", 0.0, 15.0), ("dynamodb_outage", 9.0, 15.0), ("lambda_outage", 9.0, 5.0)],
 )
-def test_dynamodb_outage_that_begins_during_a_partition_does_not_move_the_ip(seed: int) -> None:
-    """After the outage, a claim (four per second) arrives before the active node's next report."""
-    sim = start_cluster(seed)
-    sim.partition_active()
-    sim.advance(SECONDS_UNTIL_CLAIM)
-    sim.world.error_rates.begin("dynamodb_error", 1.0)
-    sim.advance(OUTAGE_SECONDS)
-    sim.world.error_rates.end("dynamodb_error", 1.0)
-    check_active_node_keeps_ip(sim)
+def test_outage_during_a_partition_does_not_move_the_ip(
+    kind: str, at: float, seconds: float
+) -> None:
+    outcome = run_scenario(PLAN, PARTITION, Fault(kind, at, seconds))
+    assert (outcome.moves, outcome.downtime_seconds) == (0, 0)
+
+
+def test_active_node_that_dies_during_an_outage_is_replaced_soon_after_it() -> None:
+    outcome = run_scenario(PLAN, Fault("dynamodb_outage", 0, 20), Fault("power_loss", 2, 40))
+    assert outcome.first_served_at["n2"] <= 20 + 3 + 3
+
+
+def test_flickering_arbiter_still_fails_over() -> None:
+    outages = (Fault("lambda_outage", at, 2.5) for at in range(0, 40, 4))
+    assert run_scenario(PLAN, Fault("power_loss", 0, 35), *outages).first_served_at["n2"] <= 25

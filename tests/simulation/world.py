@@ -1,458 +1,255 @@
-"""One simulation run: the clusters, the AWS region, the fault schedule and the operator.
-
-A run has two phases. Faults are injected until `Setup.faults_end_at`. Then all faults end, and
-every cluster must recover.
-"""
+"""One cluster in its AWS region, the actions of its operator, and what its clients see."""
 
 # ruff: noqa: S311 - runs must be reproducible, and no random value is a secret
 
 from __future__ import annotations
 
+import itertools
 import random
 from collections import Counter
-from collections.abc import Callable
-from contextlib import closing
-from dataclasses import dataclass, field, replace
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from dataclasses import replace
 from typing import Any
+from unittest import mock
 
-from tests.simulation.faults.basic_faults import FaultContext
-from tests.simulation.faults.error_rates import ErrorRates
-from tests.simulation.faults.schedules import INJECTORS, Fault
-from tests.simulation.invariants import operators, queries
-from tests.simulation.invariants.run_observer import RunObserver
+from eip_agent.config import Settings
+from eip_agent.log import ERROR
+from eip_arbiter.aws.routes import ROUTE_KIND, RouteSet
+from eip_arbiter.decision import models
+from eip_arbiter.decision.models import Address, ClusterState
+
+from tests.simulation.checks import Check, Verdicts
+from tests.simulation.faults import Scope
 from tests.simulation.model import clock
-from tests.simulation.model.clock import Loop
-from tests.simulation.model.configuration import Configuration
-from tests.simulation.model.ec2 import MANUAL_CHANGE_TERM, Instance
-from tests.simulation.model.lambda_runtime import Invocation
+from tests.simulation.model.ec2 import MANUAL_CHANGE_TERM, AssociationChange, Instance
 from tests.simulation.model.node import Node
-from tests.simulation.model.pacemaker import PacemakerCluster
-from tests.simulation.model.pacemaker_state import Peer
-from tests.simulation.model.public_ips import PublicIpConnectivity
+from tests.simulation.model.pacemaker import Cib, Options, Pacemaker, Stack
 from tests.simulation.model.region import Region
-from tests.simulation.product import Address, configure_agent_log
-from tests.simulation.product import Node as NodeFacts
-from tests.simulation.setups import Setup
-from tools.lab.limits import Limit
+from tests.simulation.plans import Plan
+from tests.simulation.safety import SafetyObserver
 
-GC_THRESHOLDS = (200_000, 20, 100)
-"""A run creates many objects but few reference cycles, so frequent collections only waste time."""
-
-ALLOW_UNHEALTHY_SEED_INTERVAL = 4
-"""With every fourth seed, Pacemaker also runs resources on unhealthy nodes."""
-
-
-class SimulatedCluster:
-    """The nodes of one cluster."""
-
-    def __init__(self, world: World, index: int, setup: Setup) -> None:
-        self.cluster_id = f"c{index + 1}"
-        resources = ("eip", "web" if setup.third_party else "vip")[: setup.addresses]
-        size = setup.sizes[index]
-        names = [f"n{number}" for number in range(1, size + 1)]
-        self.late_joiners = (
-            {names[-1]} if setup.late_joiners[index : index + 1] == (True,) else set()
-        )
-        self.banned_nodes: set[str] = set()
-        """Nodes that are permanently banned from running a resource."""
-
-        configuration = Configuration(
-            [name for name in names if name not in self.late_joiners],
-            setup.stops_without_quorum,
-            setup.blocks_multiple_active,
-            third_party=frozenset(resources[1:]) if setup.third_party else frozenset(),
-            group=resources if setup.group else (),
-            runs_on_unhealthy_nodes=setup.seed % ALLOW_UNHEALTHY_SEED_INTERVAL == 0,
-        )
-        if setup.adds_address_later:
-            configuration.absent.update(resources[1:])
-        self.nodes: list[Node] = []
-        self.pacemaker = PacemakerCluster(
-            world.loop,
-            random.Random(f"{setup.seed} pacemaker {index}"),
-            size=size,
-            configuration=configuration,
-            resources=resources,
-            token_seconds=setup.token_seconds,
-            start_seconds=setup.start_seconds,
-            run=lambda peer, *rest: self._get_node(peer).run_resource_agent(*rest),
-            alert=lambda peer: self._run_alert_agent(self._get_node(peer)),
-        )
-        for peer in self.pacemaker.peers.values():
-            number = 16 * (index + 1) + peer.number
-            node = Node(
-                world.region,
-                self.pacemaker,
-                peer,
-                cluster_id=self.cluster_id,
-                instance_id=f"i-{number:017x}",
-                interface_id=f"eni-{number:017x}",
-                rng=random.Random(f"{setup.seed} node {index} {peer.number}"),
-                log=world.log,
-            )
-            self.nodes.append(node)
-            if node.name in self.late_joiners:
-                node.stays_off = True
-                world.region.ec2.untagged.add(node.instance_id)
-            ips = tuple(f"10.{index}.{n}.{peer.number}" for n in range(len(resources)))
-            has_overlay_ips = setup.overlay is not None
-            facts = NodeFacts(
-                node.instance_id, node.interface_id, ips, source_dest_check_off=has_overlay_ips
-            )
-            world.region.ec2.instances[node.instance_id] = Instance(self.cluster_id, facts)
-        self._create_tags(world.region, index, setup)
-
-    def _create_tags(self, region: Region, index: int, setup: Setup) -> None:
-        """Create the cluster's floating IPs and tag them."""
-        for number, resource in enumerate(self.nodes[0].resources):
-            allocation_id = self._allocate(region, index, number, resource, setup)
-            if setup.adds_address_later and number:
-                region.ec2.untagged.add(allocation_id)
-
-    def _allocate(
-        self, region: Region, index: int, number: int, resource: str, setup: Setup
-    ) -> str:
-        """Create a resource's floating IP and return its ID. An overlay IP starts on a node."""
-        require_address, overlay = (setup.seed + number + 1) % 4 == 0, setup.overlay
-        if overlay and number in overlay.numbers:
-            address = overlay.address(index, number, resource, require_address=require_address)
-            tagged = [node for node in self.nodes if node.name not in self.late_joiners]
-            region.routes.add_address(
-                *(self.cluster_id, address),
-                vpc_id=f"vpc-{overlay.vpc(index)}",
-                interface_id=tagged[setup.seed % len(tagged)].interface_id,
-            )
-            return address.allocation_id
-        allocation_id = f"eipalloc-{16 * (index + 1) + number + 1:017x}"
-        address = Address(
-            *(resource, allocation_id, f"203.0.{index}.{number + 1}", number),
-            require_address=require_address,
-        )
-        region.ec2.addresses[allocation_id] = (self.cluster_id, address)
-        return allocation_id
-
-    def node(self, fault: Fault) -> Node:
-        """Return the node that a fault targets."""
-        return self.nodes[fault.node % len(self.nodes)]
-
-    def can_serve_without(self, node: Node) -> bool:
-        """Return True if the cluster can still serve after it loses this node permanently."""
-        configuration = self.pacemaker.configuration
-        remaining = [n for n in self.nodes if n is not node and not n.stays_off]
-        eligible = [n for n in remaining if n.name not in self.banned_nodes]
-        has_quorum = (
-            len(remaining) * 2 > len(configuration.names) or not configuration.requires_quorum
-        )
-        # The vote of `qnetd` is not counted, because that device is only temporary.
-        return bool(eligible) and has_quorum
-
-    def _get_node(self, peer: Peer) -> Node:
-        return self.nodes[peer.number - 1]
-
-    @staticmethod
-    def _run_alert_agent(node: Node) -> None:
-        """Notify the node's agent, if it is running, that Pacemaker has reported an event."""
-        if node.agent:
-            node.agent.send_alert()
-
-
-class UnverifiedCluster(SimulatedCluster):
-    """A Corosync cluster made from images of the first one; its nodes are off until a fault."""
-
-    def __init__(self, world: World, setup: Setup) -> None:
-        # The extra node provides a name that no member of the first cluster has.
-        sizes = (*setup.sizes, setup.sizes[0] + 1)
-        super().__init__(world, len(setup.sizes), replace(setup, sizes=sizes))
-        self.pacemaker.configuration.names = list(setup.unverified)
-
-    def _create_tags(self, region: Region, _index: int, _setup: Setup) -> None:
-        """Assign the nodes to the first cluster. They have no floating IPs of their own."""
-        self.cluster_id, instances = "c1", region.ec2.instances
-        for node in self.nodes:
-            node.cluster_id = self.cluster_id
-            instances[node.instance_id] = Instance(
-                self.cluster_id, instances[node.instance_id].node
-            )
-            region.ec2.untagged.add(node.instance_id)
-
-
-@dataclass
-class Result:
-    """The violations and measurements of one run.
-
-    Attributes:
-        injected: The number of faults, by kind.
-        error_counts: The number of injected network and service errors, by kind.
-        moves: The number of grants, by rule ID.
-        claim_to_grant: Seconds from each start of a resource to its grant.
-        misplaced_seconds: For each fault, how long the IP was not on the resource's node.
-        moves_per_fault: A histogram of the number of moves that followed a fault.
-        applied: The names of the checks that could have failed in this run.
-        settle_seconds: The time from the end of all faults until all clusters were healthy.
-        recovery: The longest downtime, in seconds, of a cluster that was ready to serve.
-        events: The number of timers that expired in the event loop.
-    """
-
-    setup: Setup
-    violations: list[str] = field(default_factory=list)
-    injected: Counter[str] = field(default_factory=Counter)
-    error_counts: Counter[str] = field(default_factory=Counter)
-    moves: Counter[str] = field(default_factory=Counter)
-    claim_to_grant: list[float] = field(default_factory=list)
-    misplaced_seconds: list[float] = field(default_factory=list)
-    moves_per_fault: Counter[int] = field(default_factory=Counter)
-    counts: Counter[str] = field(default_factory=Counter)
-    allowances_used: Counter[str] = field(default_factory=Counter)
-    applied: set[str] = field(default_factory=set)
-    settle_seconds: float = 0.0
-    recovery: list[float] = field(default_factory=list)
-    simulated_seconds: float = 0.0
-    events: int = 0
-    timeline: list[str] = field(default_factory=list)
+CLUSTER_ID = "web"
+SAMPLE_SECONDS = 0.25
+RECONNECT_SECONDS = (3.0, 20.0)
+"""The time from AssociateAddress until the IP carries traffic, as measured by other AWS users."""
 
 
 class World:
-    """One run of one setup."""
+    """Everything in one run. Use `open_world` to create it.
 
-    def __init__(self, setup: Setup, *, keep_timeline: bool = False) -> None:
-        self.setup = setup
-        self.result = Result(setup)
+    Attributes:
+        nodes: The cluster's nodes. During an episode, the first is the node that was active before.
+        addresses: The floating IPs.
+        clone_ids: The IDs of the instances that have the cluster's tag, but never joined it.
+        scopes: The number of active faults of each scope.
+        interrupting_faults: The number of faults that let a move interrupt its target's connection.
+        timeline: The log of all programs, if the run keeps one.
+    """
+
+    def __init__(self, plan: Plan, *, keep_timeline: bool) -> None:
+        self.plan, self.rng = plan, random.Random(f"{plan.seed} world")
+        self.loop = clock.CURRENT.loop = clock.Loop()
+        self.timeline: list[str] = []
         self._keep_timeline = keep_timeline
-        self.loop = clock.CURRENT.loop = Loop()
-        self.rng = random.Random(f"{setup.seed} world")
-        self.error_rates = ErrorRates(
-            random.Random(f"{setup.seed} weather"), dict(setup.base_error_rates)
-        )
-        self.error_rates.now = lambda: self.loop.now
-        self.observer = RunObserver(self)
-        self.region = Region(
-            self.loop,
-            random.Random(f"{setup.seed} region"),
-            self.error_rates,
-            self.observer,
-            self.log,
-        )
-        self.region.faults_end_at = setup.faults_end_at
-        self.region.clock_skews = setup.clock_skews
-        # Most runs keep the shipped default, so that the checks notice if it changes.
-        if setup.challenge_timeout_ms != 1000 * Limit.RESPONSE.seconds:
-            self.region.set_policy(challenge_timeout_ms=setup.challenge_timeout_ms)
-        self.region.metadata_lag_seconds = setup.metadata_lag_seconds
-        self.clusters = [SimulatedCluster(self, i, setup) for i in range(len(setup.sizes))]
-        self.unverified = [UnverifiedCluster(self, setup)] if setup.unverified else []
-        if setup.overlay:
-            self.region.enable_overlay_ips()
-        if setup.persistent:
-            self.region.move_seconds = (0.5, 1.5)
-        self.region.has_url = setup.has_function_url
-        if setup.uses_public_ips:
-            self.region.ec2.on_change = PublicIpConnectivity(
-                self.clusters, setup.seed
-            ).on_association_changed
-        self.ended = False
+        self.verdicts = Verdicts(lambda: self.loop.now, self.log)
+        self.scopes: Counter[Scope] = Counter()
+        self.interrupting_faults = 0
+        self.clone_ids: set[str] = set()
+        self._numbers = itertools.count(1)
+        has_overlay_ips = "overlay" in plan.ips.values()
+        self.region = Region(self.loop, self.rng, self.log, has_overlay_ips=has_overlay_ips)
+        self.region.max_clock_error_seconds = plan.max_clock_error_seconds
+        self.region.ec2.on_change = self._on_association_changed
+        self.observer = self.region.observer = SafetyObserver(self)
+        self.nodes = self._create_cluster(plan.options)
+        self.pacemaker = self.nodes[0].pacemaker
+        self.route_tables = tuple(f"rtb-{number:017x}" for number in range(plan.route_tables))
+        self.addresses: list[Address] = []
+        for node in self.nodes:
+            self.launch(node)
+        for resource, kind in plan.ips.items():
+            self._create_address(resource, kind)
+        for node in self.nodes:
+            node.boot()
+            self.pacemaker.start(node.host)
 
     def log(self, message: str) -> None:
         """Add a line to the timeline, if this run keeps one."""
         if self._keep_timeline:
-            self.result.timeline.append(f"{self.loop.now:9.3f}  {message}")
+            self.timeline.append(f"{self.loop.now:8.2f}  {message}")
 
-    def begin(self) -> None:
-        """Boot the nodes and schedule the faults."""
-        configure_agent_log(enabled=self._keep_timeline)
-        for cluster in self.clusters:
-            for node in cluster.nodes:
-                if not node.stays_off:
-                    node.boot()
-        for fault in self.setup.faults:
-            self.loop.at(fault.at, lambda f=fault: self._start_fault(f))  # type: ignore[misc]
-        self.loop.at(self.setup.faults_end_at, self._end_all_faults)
+    def log_agent(self, priority: int, message: str, /, **fields: object) -> None:
+        """Replace the agents' `log` function."""
+        self.verdicts.require(Check.NO_CRASH, priority != ERROR, str(fields.get("reason")))
+        if self._keep_timeline and self.loop.process:
+            details = " ".join(f"{key}={value}" for key, value in fields.items() if value)
+            self.log(f"{self.loop.process.name}: agent: {message}: {details}")
 
-    def run(self) -> Result:
-        """Run the simulation to its end and return the result."""
-        self.begin()
-        result = self.result
-        self.observer.run()
-        result.violations = self.observer.violations
-        result.allowances_used = self.observer.allowances.used
-        result.error_counts = self.error_rates.error_counts
-        result.simulated_seconds, result.events = self.loop.now, self.loop.events
-        return result
+    def step(self) -> None:
+        """Advance the time by one sample."""
+        self.loop.run_until(self.loop.now + SAMPLE_SECONDS)
+        self.observer.sample(SAMPLE_SECONDS)
 
-    def _start_fault(self, fault: Fault) -> None:
-        cluster = self.clusters[fault.cluster]
-        self.log(f"FAULT {fault}")
-        self.result.injected[fault.kind] += 1
-        self.observer.on_fault_start(cluster, fault)
-        end = INJECTORS[fault.kind](FaultContext(self, cluster, fault))
-        if end is not None:
-            self.loop.at(fault.seconds, lambda: self._end_fault(fault, end))
+    # What is true.
 
-    def _end_fault(self, fault: Fault, end: Any) -> None:
-        self.log(f"fault ended: {fault}")
-        self.observer.on_fault_end(self.clusters[fault.cluster], fault)
-        end()
+    @property
+    def state(self) -> ClusterState | None:
+        """The arbiter's stored state."""
+        return self.region.store.read(CLUSTER_ID)
 
-    def _end_all_faults(self) -> None:
-        """End all faults, and restart the nodes and services that are down."""
-        self.log("RECOVERY: all faults have ended")
-        self.error_rates.clear()
-        for cluster in self.clusters:
-            cluster.pacemaker.corosync.heal()
-            cluster.pacemaker.configuration.heal()
-            for resource in sorted(cluster.pacemaker.configuration.disabled):
-                cluster.pacemaker.enable(resource)
-            cluster.pacemaker.on_configuration_changed()
-            for node in cluster.nodes:
-                node.aws_disconnections = 0
-                node.tool_failures.clear()
-                if node.stays_off:
-                    continue
-                if not node.powered:
-                    node.boot()
-                elif node.peer.stack != "up":
-                    node.start_stack()
+    def read_status(self) -> dict[str, Any]:
+        """Return the status that an operator would see."""
+        return self.region.read_summary(CLUSTER_ID)
 
-    # Actions of AWS and of operators, which the fault injectors call.
+    def find_node(self, id_: str | None) -> Node | None:
+        """Return the node with an instance ID or an interface ID. Clones are not included."""
+        return next((n for n in self.nodes if id_ in (n.instance_id, n.interface_id)), None)
 
-    def publish_instance_state(self, node: Node, state: str) -> None:
-        """Publish an EC2 instance state-change event on the default bus."""
-        self.observer.on_instance_stopping(node)
-        self.region.publish_instance_state(node.instance_id, state)
+    def locate(self, address: Address) -> Node | None:
+        """Return the node to which EC2 sends an IP's traffic."""
+        association = self.region.ec2.locate(address.allocation_id)
+        return self.find_node(association.interface_id) if association else None
 
-    def jump_arbiter_clock(self, seconds: float) -> None:
-        """Step the clock of the Lambda functions."""
-        self.region.clock_offset += seconds
-        self.observer.on_clock_jump(seconds)
+    def find_serving_node(self) -> Node | None:
+        """Return the node that runs the service and has all IPs. Clients are down without one."""
+        node, *others = map(self.locate, self.addresses)
+        return node if node and node.host.is_running and {node} >= {*others} else None
 
-    def operator_failover(
-        self, cluster: SimulatedCluster, node: Node, *, force: bool, cancel_after: float = 0.0
-    ) -> None:
-        """Request a failover to a node, and cancel it after `cancel_after` seconds unless 0."""
-        resource = self.rng.choice(node.resources)
-        payload = {"action": "failover", "force": force}
-        self._request_move(cluster, node, resource, payload, cancel_after)
+    # The operator's actions.
 
-    def operator_switchover(
-        self, cluster: SimulatedCluster, node: Node, *, cancel_after: float = 0.0
-    ) -> None:
-        """Request a switchover to a node, and cancel it after `cancel_after` seconds unless 0."""
-        resource = self.rng.choice(node.resources)
-        holders = [n.name for n in cluster.nodes if queries.is_running(n, resource)]
-        payload = {"action": "switchover", "active_node": (holders or ["n1"])[0]}
-        self._request_move(cluster, node, resource, payload, cancel_after)
-
-    def _request_move(
-        self,
-        cluster: SimulatedCluster,
-        node: Node,
-        resource: str,
-        payload: dict[str, Any],
-        cancel_after: float,
-    ) -> None:
-        request_id = f"order-{self.loop.events}"
-        payload |= {"target": node.name}
-        payload |= {"cluster": cluster.cluster_id, "resource": resource, "by": f"op-{request_id}"}
-
-        def on_response(response: Any, invocation: Invocation) -> None:
-            self.log(f"operator: {payload} -> {response}")
-            self.observer.check(
-                operators.check_response_matches_state, payload, response, invocation
-            )
-            action = payload["action"]
-            if invocation.store is not self.region.store:
-                return  # The request went to a table that has since been replaced.
-            self.observer.on_request_response(request_id, action, response)
-
-        self.region.operate(payload, request_id, on_response)
-        if cancel_after:
-            request_fields = {
-                "cluster": cluster.cluster_id,
-                "resource": resource,
-                "request": request_id,
-            }
-            self.loop.at(cancel_after, lambda: self._cancel_request(request_fields, request_id))
-
-    def _cancel_request(self, request_fields: dict[str, Any], request_id: str) -> None:
-        """Cancel a failover request, whether or not it is still pending."""
-        payload = {"action": "cancel", **request_fields, "by": f"canceller-of-{request_id}"}
-        self.observer.canceled_requests.add(request_id)
-
-        def on_response(response: Any, invocation: Invocation) -> None:
-            self.log(f"operator: {payload} -> {response}")
-            self.observer.check(
-                operators.check_response_matches_state, payload, response, invocation
-            )
-            outcome = (
-                response.get("outcome") if isinstance(response, dict) else type(response).__name__
-            )
-            self.result.counts[f"cancel {outcome}"] += 1
-
-        self.region.operate(payload, f"c-{request_id}", on_response)
-
-    def operator_stale_cancel(self, cluster: SimulatedCluster) -> None:
-        """Cancel a failover request that is not pending, which must have no effect."""
-        resource = self.rng.choice(cluster.nodes[0].resources)
-        payload = {
-            "action": "cancel",
-            "cluster": cluster.cluster_id,
-            "resource": resource,
-            "request": "long-over",
-        }
-        self._call_api(payload, lambda response: self.log(f"operator: {payload} -> {response}"))
-
-    def operator_remove_node(self, cluster: SimulatedCluster, node: Node) -> None:
-        """Remove a node from the cluster's state, as an operator would."""
-        payload = {"action": "remove-node", "cluster": cluster.cluster_id, "node": node.name}
-        self._call_api(payload, lambda response: self.log(f"operator: {payload} -> {response}"))
-
-    def _call_api(self, payload: dict[str, Any], on_response: Callable[[Any], None]) -> None:
-        request_id = f"request-{self.loop.events}"
-        payload = {**payload, "by": f"op-{request_id}"}
-
-        def check_response(response: Any, invocation: Invocation) -> None:
-            self.observer.check(
-                operators.check_response_matches_state, payload, response, invocation
-            )
-            on_response(response)
-
-        self.region.operate(payload, request_id, check_response)
-
-    def move_ip_manually(
-        self, cluster: SimulatedCluster, node: Node, *, disassociate: bool, resource: str = ""
-    ) -> None:
-        """Move or disassociate a floating IP directly in EC2, bypassing the arbiter."""
-        ec2 = self.region.ec2
-        resource = resource or self.rng.choice(node.resources)
-        allocation_id, address = next(
-            (i, a)
-            for i, (c, a) in ec2.addresses.items()
-            if c == cluster.cluster_id and a.resource == resource
+    def launch(self, node: Node) -> None:
+        """Create a tagged instance for a node. It is still off."""
+        number = next(self._numbers)
+        node.instance_id, node.interface_id = f"i-{number:017x}", f"eni-{number:017x}"
+        node.host.cib = Cib()
+        if node not in self.nodes:
+            self.clone_ids.add(node.instance_id)
+        private_ips = (f"10.0.0.{number}", f"10.0.1.{number}")
+        facts = models.Node(
+            node.instance_id, node.interface_id, private_ips, source_dest_check_off=True
         )
-        now, lag = self.loop.now, self.rng.uniform(0.2, 8.0)
-        association = ec2.locate(allocation_id)
-        self.log(f"manual change in EC2 of {address.ip}")
+        self.region.ec2.instances[node.instance_id] = Instance(CLUSTER_ID, facts)
+
+    def terminate(self, node: Node) -> None:
+        """Terminate an instance, which also disassociates its Elastic IPs."""
+        ec2, now = self.region.ec2, self.loop.now
+        node.stop_instance("terminated")
+        ec2.terminated.add(node.instance_id)
+        for address in self.addresses:
+            association = ec2.locate(address.allocation_id)
+            if association and address.kind != ROUTE_KIND and self.locate(address) is node:
+                id_ = association.association_id
+                ec2.disassociate(now, id_, term=MANUAL_CHANGE_TERM, requested_at=now, lag=1.0)
+
+    def create_clones(self) -> list[Node]:
+        """Return a copy of the cluster without instances. Each node runs the service even alone."""
+        options = replace(self.plan.options, stops_without_quorum=False, fencing="none")
+        return self._create_cluster(options, "clone ")
+
+    def create_neighbor(self) -> tuple[str, str]:
+        """Tag an instance and an IP for another cluster, and return its ID and the instance's."""
+        ec2, cluster_id, instance_id = self.region.ec2, "neighbor", "i-ffffffff"
+        facts = models.Node(instance_id, "eni-ffffffff", ("10.9.0.1",))
+        ec2.instances[instance_id] = Instance(cluster_id, facts)
+        address = Address(self.addresses[0].resource, "eipalloc-ffffffff", "198.51.100.1")
+        ec2.addresses[address.allocation_id] = (cluster_id, address)
+        return cluster_id, instance_id
+
+    def start_cluster(self, node: Node) -> None:
+        """Start Corosync and Pacemaker on a node that is running."""
+        if node.is_powered and not node.host.is_frozen:
+            self.pacemaker.start(node.host)
+
+    def repair(self) -> bool:
+        """Restart the nodes that are down or fenced, clear failures, and return True if needed."""
+        broken = [n for n in self.nodes if n.host.stack is not Stack.UP or n.host.is_fenced]
+        failed = [node for node in self.nodes if node.host.failures]
+        for node in broken:
+            if node.host.is_fenced:
+                node.cut_power()
+            self.start_cluster(node)
+            node.boot()
+        for node in failed:
+            self.pacemaker.clean_up(node.host)
+        return bool(broken or failed)
+
+    def request_move(self, action: str, target: Node, **fields: Any) -> str:
+        """Request a failover or a switchover, and return the request's ID."""
+        request_id, table = f"request-{next(self._numbers)}", self.region.store
+        payload = {"action": action, "target": target.name, "request_id": request_id, **fields}
+
+        def on_response(response: dict[str, Any] | None) -> None:
+            self.log(f"operator: {request_id}: {response}")
+            if response and table is self.region.store:
+                self.observer.on_response(request_id, response["outcome"])
+
+        self.observer.on_request(request_id, target)
+        self.region.call_api(self._complete(payload, request_id), on_response)
+        return request_id
+
+    def cancel_request(self, request_id: str) -> None:
+        """Cancel a failover request, whether or not it is still pending."""
+        payload = self._complete({"action": "cancel", "request": request_id}, request_id)
+        self.region.call_api(payload, lambda response: self.log(f"operator: cancel: {response}"))
+
+    def move_ip_manually(self, node: Node, address: Address | None = None) -> None:
+        """Move an IP in EC2, bypassing the arbiter."""
+        address = address or self.rng.choice(self.addresses)
+        region, now, lag = self.region, self.loop.now, self.region.draw_metadata_lag()
+        allocation_id, interface_id = address.allocation_id, node.interface_id
         if address.private_ip_index is None:
-            target = "" if disassociate else node.interface_id
-            self.region.routes.set_all_routes_manually(now, allocation_id, target, lag=lag)
-        elif disassociate and association:
-            ec2.disassociate(
-                now, association.association_id, term=MANUAL_CHANGE_TERM, requested_at=now, lag=lag
+            region.routes.set_all_routes_manually(now, allocation_id, interface_id, lag=lag)
+            return
+        ip = region.ec2.instances[node.instance_id].node.private_ips[address.private_ip_index]
+        region.ec2.associate(
+            now, allocation_id, interface_id, ip, term=MANUAL_CHANGE_TERM, requested_at=now, lag=lag
+        )
+
+    def _complete(self, payload: dict[str, Any], request_id: str) -> dict[str, Any]:
+        resource = self.rng.choice(self.addresses).resource
+        return {**payload, "cluster": CLUSTER_ID, "resource": resource, "by": f"op-{request_id}"}
+
+    def _create_cluster(self, options: Options, label: str = "") -> list[Node]:
+        pacemaker = Pacemaker(self.loop, self.rng, options, lambda line: self.log(label + line))
+        url = "https://function.example" if self.plan.has_function_url else ""
+        settings = Settings(CLUSTER_ID, function_url=url, resources=tuple(self.plan.ips))
+        names = (f"n{number}" for number in range(1, self.plan.size + 1))
+        nodes = [Node(self.region, pacemaker, replace(settings, node_name=n)) for n in names]
+        for node in nodes:
+            node.process.name = label + node.name
+        by_host = {node.host: node for node in nodes}
+        pacemaker.power_off = lambda host: by_host[host].stop_instance()
+        return nodes
+
+    def _create_address(self, resource: str, kind: str) -> None:
+        number = len(self.addresses)
+        if kind == "overlay":
+            ip = f"10.99.0.{number + 1}"
+            route_set = RouteSet(self.route_tables, f"{ip}/32", CLUSTER_ID)
+            address = Address(resource, str(route_set), ip, None, kind=ROUTE_KIND)
+            interface_id = self.rng.choice(self.nodes).interface_id
+            self.region.routes.add_address(
+                CLUSTER_ID, address, vpc_id="vpc-1", interface_id=interface_id
             )
         else:
-            ip = ec2.instances[node.instance_id].node.private_ips[address.private_ip_index]
-            ec2.associate(
-                now,
-                allocation_id,
-                node.interface_id,
-                ip,
-                term=MANUAL_CHANGE_TERM,
-                requested_at=now,
-                lag=lag,
+            address = Address(
+                resource, f"eipalloc-{number:017x}", f"203.0.113.{number + 1}", number
             )
+            self.region.ec2.addresses[address.allocation_id] = (CLUSTER_ID, address)
+        self.addresses.append(address)
+
+    def _on_association_changed(self, change: AssociationChange) -> None:
+        node = change.after and self.find_node(change.after.interface_id)
+        self.log(f"EC2: {change.allocation_id} goes to {node and node.name} (term {change.term})")
+        self.observer.on_association_changed(change)
+        if node and change.after and change.after.private_ip and self.interrupting_faults:
+            node.interrupt_aws(self.rng.uniform(*RECONNECT_SECONDS))
 
 
-def run(setup: Setup, *, keep_timeline: bool = False) -> Result:
-    """Run a setup once. The same setup always produces the same result."""
-    world = World(setup, keep_timeline=keep_timeline)
-    with closing(world.loop):
-        return world.run()
+@contextmanager
+def open_world(plan: Plan, *, keep_timeline: bool = False) -> Iterator[World]:
+    """Create a world whose nodes are booting, and end all of its tasks afterward."""
+    world = World(plan, keep_timeline=keep_timeline)
+    with mock.patch("eip_agent.tasks.log", world.log_agent), closing(world.loop):
+        yield world

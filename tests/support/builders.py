@@ -18,7 +18,6 @@ from eip_arbiter.decision.models import (
     Node,
     Policy,
 )
-from eip_contract.reply import SPLIT_BRAIN, Reply
 from eip_contract.report import NodeReport, PacemakerStatus, ResourceState, Suspect
 from eip_contract.service import ServiceInstance, ServiceStatus
 
@@ -37,31 +36,21 @@ N1, N2, N3 = instance_id(1), instance_id(2), instance_id(3)
 def resource(number: int, changes: dict[str, Any], *, for_ms: int) -> ResourceState:
     """Build the resource's state on node n<number>, and remove its fields from `changes`.
 
-    By default, Pacemaker could run the resource there unless the node is unhealthy, and each
-    node's scheduler names its own node as the next node. If the resource is started, its service
-    is running.
+    By default, Pacemaker could run the resource there unless the node is unhealthy. If the
+    resource is started, its service is running. `active_on` lists the nodes that the node sees
+    running the service, which makes it their witness.
     """
     values: dict[str, Any] = {
         "state": "stopped",
         "for_ms": for_ms,
         "could_run": not changes.get("health_failures"),
-        "next_node": f"n{number}",
     }
-    optional = (
-        "reason",
-        "reason_code",
-        "reason_subject",
-        "claim",
-        "group",
-        "missing_service",
-        "service",
-        "never_started",
-    )
+    optional = ("group", "service", "failed_resource", "is_missing", "is_presumed_stopped")
     values |= {key: changes.pop(key) for key in [*values, *optional] if key in changes}
-    if values["state"] == "started" and "missing_service" not in values:
-        values.setdefault(
-            "service", ServiceStatus((ServiceInstance(changes.get("node_name", f"n{number}")),))
-        )
+    own_name = changes.get("node_name", f"n{number}")
+    names = tuple(changes.pop("active_on", (own_name,) if values["state"] == "started" else ()))
+    if names:
+        values.setdefault("service", ServiceStatus(tuple(map(ServiceInstance, names)), names))
     return ResourceState(**values)
 
 
@@ -121,11 +110,6 @@ def address(**changes: Any) -> Address:
         rule="R050",
     )
     return replace(default, **changes)
-
-
-def build_refusal(instance: str, at_ms: int = NOW) -> dict[str, Reply]:
-    """Return the replies of an address whose claim by `instance` was refused as a split-brain."""
-    return {instance: Reply(SPLIT_BRAIN, 1, 1, at_ms)}
 
 
 def snapshot(*nodes: Node, at: Address | None = None) -> ClusterState:
@@ -198,7 +182,6 @@ def node_report(
         seq=seq,
         observed_at_ms=NOW,
         next_report_within_ms=10_000,
-        cause="heartbeat",
         pacemaker=PacemakerStatus(
             "online", "n1", True, "two_node", tuple(n for n in ("n1", "n2") if n not in lost)
         ),

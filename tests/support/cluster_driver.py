@@ -80,7 +80,7 @@ class Cluster:
 
     def claims(self, node: str, *, lost: tuple[str, ...] = ("n1",), **changes: Any) -> NodeReport:
         """Build a fast report of a node that is starting the resource and awaits its grant."""
-        claim = {"state": "starting", "for_ms": 0, "pending_claims": ("eip",), "cause": "claim"}
+        claim = {"state": "starting", "for_ms": 0, "pending_claims": ("eip",)}
         return self.report(
             node, **{**claim, "next_report_within_ms": 1_000, "lost": lost, **changes}
         )

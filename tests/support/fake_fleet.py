@@ -11,7 +11,6 @@ from eip_arbiter.dashboard.pages import Dashboard
 from eip_arbiter.decision.models import FailoverRequest, HistoryEntry, HistoryFacts, Node
 from eip_arbiter.health.checker import ClusterRecord, HealthChecker
 from eip_arbiter.health.models import CheckResult, Timeline
-from eip_contract.report import ReasonCode
 from eip_contract.service import ServiceInstance, ServiceStatus
 
 from tests.support.builders import (
@@ -21,7 +20,6 @@ from tests.support.builders import (
     NOW,
     POLICY,
     address,
-    build_refusal,
     holding,
     snapshot,
     standing_by,
@@ -124,8 +122,8 @@ def build_split_brain(name: str) -> ClusterRecord:
     return build_cluster(
         name,
         active_node(**lost),
-        standby_node(state="starting", for_ms=94_000, pending_claims=("eip",), **alone),
-        at={"replies": build_refusal(N2, NOW - 93_000)},
+        standby_node(state="started", for_ms=94_000, pending_claims=("eip",), **alone),
+        at={"split_brain_claimant": N2},
     )
 
 
@@ -134,18 +132,13 @@ def build_unhealthy_clusters() -> list[ClusterRecord]:
     request = FailoverRequest(
         "ops-1", N2, force=False, issued_at_ms=NOW - 9_000, until_ms=NOW + HOUR_MS // 6
     )
-    banned: dict[str, Any] = {
-        "could_run": False,
-        "next_node": "",
-        "reason": "constraint cli-ban-eip bans eip",
-        "reason_code": ReasonCode.BANNED_BY_COMMAND,
-    }
+    failed: dict[str, Any] = {"could_run": False, "failed_resource": "nginx"}
     return [
         build_split_brain("payments"),
         build_cluster(
             "mail",
             active_node(ago_ms=140_000),
-            standby_node(suspects={"n1": 139_000}, members=("n2",), **banned),
+            standby_node(suspects={"n1": 139_000}, members=("n2",), **failed),
         ),
         build_cluster(
             "search", active_node(), standby_node(health_failures=("/srv is read-only",))
@@ -213,7 +206,7 @@ def build_fleet_after_failover() -> FakeFleet:
             "", "silence",
         ),
     )  # fmt: skip
-    service = ServiceStatus((ServiceInstance("n2"),), ("eip", "nginx"))
+    service = ServiceStatus((ServiceInstance("n2"),), resources=("eip", "nginx"))
     active = active_node(2, for_ms=NOW - at_ms - 230, service=service)
     nodes = (standby_node(1, for_ms=29 * MINUTE_MS), active)
     at = {

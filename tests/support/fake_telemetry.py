@@ -9,7 +9,6 @@ from typing import Any
 NO_CHANGE_MESSAGES = frozenset(
     {
         "No action taken",
-        "Replies to nodes updated",
         "Decision superseded by a newer state",
         "Move superseded before it was confirmed",
     }

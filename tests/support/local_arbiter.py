@@ -235,7 +235,10 @@ class LocalArbiter:
     def time_out_n1(self, cluster: Cluster) -> NodeReport:
         """Let n1 stay silent until n2's challenge times out, and return n2's winning claim."""
         self.deliver(cluster.claims("n2"))
-        self.wait(self.arbiter.policy.challenge_timeout_ms / 1000)
+        # A longer gap between two claims would give n1 more time, as after an outage.
+        half_seconds = self.arbiter.policy.challenge_timeout_ms / 2000
+        self.deliver(cluster.claims("n2", for_ms=1_500), half_seconds)
+        self.wait(half_seconds)
         self.clear_records()
         return cluster.claims("n2", for_ms=3_000)
 

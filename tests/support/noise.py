@@ -27,10 +27,9 @@ from eip_arbiter.decision.models import (
 from eip_arbiter.decision.rules import RequestEnd
 from eip_arbiter.health.checker import ClusterRecord
 from eip_arbiter.health.models import Problem
-from eip_contract.report import RequestProgress, ResourceState
+from eip_contract.report import RequestProgress
 
 TEXT_FIELDS: dict[type, tuple[str, ...]] = {
-    ResourceState: ("reason",),
     RequestProgress: ("detail",),
     LastReport: ("health_failures",),
     HistoryEntry: ("message",),

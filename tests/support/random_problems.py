@@ -7,38 +7,18 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from eip_contract.report import ReasonCode
-
 ReportOverrides = Mapping[str, Any] | None
 """How a node's report differs from a healthy report, or None if the node does not report."""
 
-_OFF = {"could_run": False, "next_node": ""}
-_BANNED = {
-    **_OFF,
-    "reason": "constraint cli-ban-eip-on-n2 bans eip",
-    "reason_code": ReasonCode.BANNED_BY_COMMAND,
-}
-_FAILED = {
-    **_OFF,
-    "state": "failed",
-    "reason": "eip has failed (fail count 1)",
-    "reason_code": ReasonCode.RESOURCE_FAILED,
-}
+_BANNED = {"could_run": False}
+_FAILED = {**_BANNED, "state": "failed", "failed_resource": "eip"}
 KINDS: dict[str, tuple[str, ReportOverrides, ReportOverrides]] = {
     # Each value is the suffix of the alert key ("" for no page), then n1's and n2's reports.
     "standby dead": ("n2/node", {"lost": ("n2",)}, None),
     "standby banned": ("n2/node", {}, _BANNED),
     "standby sick": ("n2/node", {}, {"health_failures": ("/data is full",)}),
     "holder's agent ended": ("n1/node", None, {}),
-    "no fencing": (
-        "eip/failover",
-        {},
-        {
-            "next_node": "",
-            "reason": "nothing could fence n1",
-            "reason_code": ReasonCode.NO_FENCING,
-        },
-    ),
+    "no scheduler": ("eip/failover", {}, {"could_run": None}),
     "split-brain": ("split-brain", {"lost": ("n2",)}, {"lost": ("n1",), **_FAILED}),
     "failed on both": ("eip/down", _FAILED, _FAILED),
     "both dead": ("eip/down", None, None),

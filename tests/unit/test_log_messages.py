@@ -1,4 +1,4 @@
-"""Every log call in the control plane has a fixed message that operators can search for."""
+"""Every log call in the shipped code has a fixed message that operators can search for."""
 
 from __future__ import annotations
 
@@ -49,6 +49,17 @@ def shipped_calls() -> dict[str, ast.Call]:
 
 def test_every_log_call_has_a_literal_message(shipped_calls: dict[str, ast.Call]) -> None:
     assert [place for place, call in shipped_calls.items() if not has_literal_message(call)] == []
+
+
+def test_every_log_call_of_the_agent_has_a_literal_message() -> None:
+    messages = {
+        f"{path.relative_to(ROOT)}:{node.lineno}": node.args[1]
+        for path in ROOT.glob("node_agent/src/**/*.py")
+        for node in ast.walk(ast.parse(path.read_text()))
+        if isinstance(node, ast.Call) and ast.unparse(node.func) == "log"
+    }
+    assert len(messages) > 5
+    assert [place for place, text in messages.items() if not isinstance(text, ast.Constant)] == []
 
 
 def test_no_log_call_uses_a_reserved_field_name(shipped_calls: dict[str, ast.Call]) -> None:

@@ -128,7 +128,7 @@ CHECKS: Mapping[str, Check] = {
         "Does `eip-arbiter doctor` report a healthy cluster?", "yes, without any repair",
         "Failovers do not work until the cluster is healthy. If the error is "
         "UnauthorizedOperation, tag each node's instance and network interface with "
-        f"{_TAG_COMMAND}, then run `pcs resource cleanup` on one node. If the error persists, "
+        f"{_TAG_COMMAND}. If the error persists, "
         "check for a service control policy that denies ec2:AssociateAddress. If EC2 does not "
         "confirm the move, see the check `associate`."),
     "node_doctor": Check(
@@ -174,7 +174,7 @@ CHECKS: Mapping[str, Check] = {
         "One node can impersonate another. Remove any other events:PutEvents permissions from "
         "the nodes' role."),
     "function_url": Check(
-        "Does the function URL accept a node report?", "yes",
+        "Does a node reach the arbiter via the function URL?", "yes",
         "Failovers depend on EventBridge and are slightly slower. "
         "Deploy with EnableFunctionUrl=false."),
     "failover": Check("Does a manual failover work?", _GOOD_FAILOVER, _BAD_FAILOVER),
@@ -202,17 +202,17 @@ CHECKS: Mapping[str, Check] = {
         "How long is a node without IPv4 access to AWS when it receives or loses an Elastic IP?",
         "less than 20 s after association, and less than 300 s after disassociation",
         "A node that has only IPv4 cannot report for this long. Give the nodes IPv6 "
-        "or PrivateEndpoints=yes, and see `start timeout` under Recommended settings."),
+        "or PrivateEndpoints=yes."),
     "ipv6_outage": Check(
         "How long is a node without IPv6 access to AWS when it receives or loses an Elastic IP?",
         "no outage", f"{_NO_REPORTS} Deploy the example cluster with PrivateEndpoints=yes."),
     "metadata_lag": Check(
         "How long does instance metadata take to show that an Elastic IP moved?", "less than 45 s",
-        "Nodes report drift although the address is in the right place. "
-        "The agent's constant METADATA_LAG_SECONDS is too small. Please open an issue."),
+        f"The status may show an outage although the address has moved. {_SEND_REPORT}"),
     "metadata_availability": Check(
         "Is instance metadata available while the node has no public IPv4 address?",
-        "yes, for every request", f"The resource takes longer to start. {_SEND_REPORT}"),
+        "yes, for every request",
+        f"The agent cannot confirm where the address is during a move. {_SEND_REPORT}"),
     "endpoint_outage": Check(
         "How long are VPC endpoints unreachable when a node receives or loses an Elastic IP?",
         "no outage", f"{_NO_REPORTS} Use IPv6 or one Elastic IP per node."),

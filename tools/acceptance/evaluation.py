@@ -15,7 +15,6 @@ from typing import Any
 from tools.acceptance.checks import Result, pass_if
 from tools.acceptance.recommendations import (
     EC2_READ_SECONDS,
-    START_TIMEOUT_SECONDS,
     require_valid_setting,
 )
 from tools.acceptance.web_client import Response
@@ -25,15 +24,17 @@ MAX_DESCRIBE_ADDRESSES_LAG = 60
 MAX_DESCRIBE_ROUTES_LAG = 15
 """The arbiter trusts DescribeRouteTables this long after a move."""
 MAX_METADATA_LAG = 45
-"""The agent assumes that instance metadata shows a move within this time."""
+"""The status allows instance metadata 60 s to show a move, and a node needs time to report it."""
 MAX_ROUTE_TRAFFIC_LAG = 2.0
 """The arbiter assumes that a route applies when the call returns. This allows for clock skew."""
 MAX_ASSOCIATE_OUTAGE = 20.0
-"""A node that claims an address can lose access to AWS this long and still start in time."""
+"""The arbiter tolerates this much silence from a node that has just received an address."""
 MAX_DISASSOCIATE_OUTAGE = 300.0
 """AWS documents that a new public IP replaces a removed Elastic IP "within a few minutes"."""
 NEGLIGIBLE_OUTAGE = 1.0
 """A single lost packet does not count as an outage."""
+MAX_FAILOVER_SECONDS = 60
+"""The time until the status shows the service and all of its addresses on the new node."""
 MAX_CLIENT_DOWNTIME = 30.0
 """Ten seconds for the failover, plus the longest reported delay until traffic follows."""
 
@@ -75,7 +76,7 @@ def evaluate_outages(check_id: str, associate: Outage, disassociate: Outage) -> 
     message = f"after association: {associate}; after disassociation: {disassociate}"
     values = {"associate": associate.seconds, "disassociate": disassociate.seconds}
     waited = {"associate": associate.waited, "disassociate": disassociate.waited}
-    return require_valid_setting(Result(check_id, message, pass_if(passed), values, waited))
+    return Result(check_id, message, pass_if(passed), values, waited)
 
 
 def evaluate_call_times(check_id: str, durations: Sequence[float]) -> Result:
@@ -223,7 +224,7 @@ def evaluate_failover(
         *(f"Pacemaker operation {operation} failed" for operation in failed_operations),
         *(f"{table} does not point to the new node" for table in stale_tables),
     ]
-    is_in_time = grant is not None and service_start < START_TIMEOUT_SECONDS
+    is_in_time = grant is not None and service_start < MAX_FAILOVER_SECONDS
     status = pass_if(is_in_time and not failed_operations and not stale_tables)
     values = {"grant": grant, "service_start": service_start}
     return Result(check_id, "; ".join(parts), status, values)

@@ -7,11 +7,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from tools.acceptance.checks import Result
-from tools.acceptance.validation import validate_setting
+from tools.acceptance.validation import validate_ec2_read_seconds
 
-# The product's defaults. A test verifies that these copies are current.
+# The product's default. A test verifies that this copy is current.
 EC2_READ_SECONDS = 5
-START_TIMEOUT_SECONDS = 60
 
 _NO_VALID_VALUE = "No valid value is large enough for this account. Please open an issue."
 
@@ -28,32 +27,25 @@ class Recommendation:
 
 @dataclass(frozen=True, slots=True)
 class _Formula:
-    """How a setting is calculated: `factor` times the longest measured time, plus `margin`.
+    """How a setting is calculated: the longest measured time, plus `margin`.
 
     Attributes:
-        step: The value is rounded up to a multiple of this.
         check_ids: The checks that measure the time.
         key: The entry of `Result.values` that contains the time.
     """
 
     name: str
     default: int
-    step: int
     check_ids: tuple[str, ...]
     key: str
     margin: int
-    factor: int = 2
 
 
 _FORMULAS = (
     # The arbiter retries a call that times out, so the timeout need not cover the slowest call.
     _Formula(
-        "EC2_READ_SECONDS", EC2_READ_SECONDS, step=1, factor=1, margin=1, key="median",
+        "EC2_READ_SECONDS", EC2_READ_SECONDS, margin=1, key="median",
         check_ids=("associate", "associate_node", "dry_run_time", "replace_route"),
-    ),
-    _Formula(
-        "start timeout", START_TIMEOUT_SECONDS, step=10, margin=20,
-        check_ids=("ipv4_outage",), key="associate",
     ),
 )  # fmt: skip
 
@@ -84,17 +76,10 @@ def _recommend(formula: _Formula, results: Mapping[str, Result]) -> Recommendati
         reason = f"Not measured (`{formula.check_ids[0]}`: {status})."
         return Recommendation(formula.name, formula.default, None, reason)
     slowest = max(measured, key=lambda result: result.values[formula.key] or 0)
-    longest = slowest.values[formula.key]
-    if longest is None:
-        waited = slowest.waited[formula.key]
-        minimum = formula.factor * waited + formula.margin
-        reason = f"Must exceed {minimum:.0f} s: `{slowest.id}` timed out at {waited:.0f} s. "
-        reason += "The exact value is unknown. Please open an issue."
-        return Recommendation(formula.name, formula.default, None, reason)
-    minimum = formula.factor * longest + formula.margin
-    value = max(formula.default, math.ceil(minimum / formula.step) * formula.step)
-    error = validate_setting(formula.name, value)
-    reason = f"Must cover {'twice ' if formula.factor > 1 else ''}{longest:.2f} s (`{slowest.id}`)"
+    longest = slowest.values[formula.key] or 0
+    value = max(formula.default, math.ceil(longest + formula.margin))
+    error = validate_ec2_read_seconds(value)
+    reason = f"Must cover {longest:.2f} s (`{slowest.id}`)"
     reason += f" plus {formula.margin} s."
     if error:
         reason += f" The value {value} is invalid: {error}. {_NO_VALID_VALUE}"

@@ -21,9 +21,7 @@ _SHARING_NOTE = (
     "ID, credentials or IP address."
 )
 _SETTINGS_NOTE = (
-    "All values are in seconds. Set `EC2_READ_SECONDS` in `layers/core/src/eip_arbiter/config.py`, "
-    "and `start timeout` with "
-    "`pcs resource update eip op start timeout=VALUE`."
+    "All values are in seconds. Set `EC2_READ_SECONDS` in `layers/core/src/eip_arbiter/config.py`."
 )
 _REDACTIONS = (
     (r"(Encoded authorization failure message:) \S+", r"\1 REMOVED"),

@@ -243,10 +243,8 @@ class Run:
                 repairs.append("tagged the network interfaces")
         if self._clear_failures(instances):
             repairs.append("cleaned up Pacemaker's failures")
-        if repairs and not self.wait_until_healthy(self.timing.health_timeout / 4):
-            # A start operation that was pending during the first cleanup may have failed since.
-            self._clear_failures(instances)
-            self.wait_until_healthy(self.timing.health_timeout * 3 / 4)
+        if repairs:
+            self.wait_until_healthy(self.timing.health_timeout)
         return problem, " and ".join(repairs) or "waited"
 
     def _clear_failures(self, instances: Sequence[str]) -> bool:
@@ -259,7 +257,7 @@ class Run:
         return False
 
     def _is_started_on_one_node(self) -> bool:
-        """Return True if the start has finished. `doctor` already passes while it is pending."""
+        """Return True if one node has the addresses and their resources, and the other is idle."""
         status, stopped = self.call_api("status"), dict.fromkeys(RESOURCES, "stopped")
         idle = [node for node in status.get("nodes", []) if node.get("resources") == stopped]
         return len(idle) == 1 and any(is_serving(status, node) for node in self.get_instances())

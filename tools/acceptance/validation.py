@@ -17,15 +17,8 @@ import eip_arbiter.config as arbiter  # noqa: E402 - sys.path must be set first
 from eip_arbiter.decision.models import Policy  # noqa: E402
 
 
-def validate_setting(name: str, value: int) -> str | None:
-    """Return the reason why the product would reject a value, or None if the value is valid.
-
-    Args:
-        name: `EC2_READ_SECONDS` or Pacemaker's `start timeout`.
-        value: The proposed value.
-    """
-    if name == "start timeout":
-        return None  # Recommendations are never below the default, and Pacemaker has no maximum.
+def validate_ec2_read_seconds(value: int) -> str | None:
+    """Return the reason why the product would reject a value, or None if the value is valid."""
     call_ms = arbiter.EC2_CALL_MS + 1000 * (value - arbiter.EC2_READ_SECONDS)
     timeout_ms = Policy().function_timeout_ms
     if call_ms < timeout_ms:

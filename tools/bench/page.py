@@ -19,10 +19,8 @@ PAGE_FILE = ROOT / "docs/internals/benchmarks.md"
 # The key, the label and the goal of each row of the agent's table.
 _FOOTPRINT_ROWS = (
     ("resident_mb", "Resident memory (MB)", 32),
-    ("own_cpu_percent", "Idle CPU: agent alone (%)", None),
+    ("own_cpu_percent", "Idle CPU: agent alone (%)", 1),
     ("cpu_percent", "Idle CPU: agent and its commands (%)", None),
-    ("monitor_cpu_percent", "Idle CPU: resource agent's monitor (%)", None),
-    ("total_cpu_percent", "Idle CPU: total (%)", 1),
 )
 _GENERATED_BLOCK = re.compile(r"(?<=<!--bench-->\n).*(?=<!--/bench-->)", re.DOTALL)
 
@@ -41,8 +39,8 @@ for the downtime to plan for.
 ## Agent
 
 This benchmark runs the scenario in `tests/cluster/test_footprint.py` once. CPU use is a percentage
-of one core, averaged over four idle minutes on each node. Pacemaker's alert and the 10 s monitor
-interval are those that `eip-agent setup` configures.
+of one core, averaged over four idle minutes on each node. The cluster has the alert that
+`eip-agent setup` configures.
 
 {agent}
 
@@ -98,10 +96,10 @@ measurement continues for 20 s.|
 they merge 25 s after the standby node tries to take the IP. With fencing, the fenced node is \
 started again after 25 s. The measurement continues for 20 s after both nodes are online.|
 |Partition, then power loss|The node that was active before the partition loses power. Without \
-fencing, that happens as soon as the standby node's start of the IP has ended: `awseip` has \
-already taken the IP, while the arbiter has refused it. With fencing, it happens after 5 s, and \
-the writes of that time are not replicated. After the replica is fenced, neither solution would \
-have a node to fail over to.|
+fencing, that happens as soon as the standby node has started the service too: `awseip` has \
+already taken the IP, while the arbiter has left it in place. With fencing, it happens after \
+5 s, and the writes of that time are not replicated. After the replica is fenced, neither solution \
+would have a node to fail over to.|
 |Power loss while Lambda or DynamoDB is down|The AWS service fails when the active node loses \
 power. The outage lasts until the failover, or until the downtime exceeds the scenario's limit, \
 which counts as **no failover**. EC2 keeps working, and no operator \
@@ -114,8 +112,9 @@ with the outage.|
 """
 
 _EARLIER_RUNS = """\
-**Rows marked "(0.4.0)" have figures that were measured with version 0.4.0 on 2026-12-30, before the
-benchmarks used these scenarios.** Those runs differed mainly as follows:
+**Rows marked "(0.4.0)" have figures that were measured with version 0.4.0 on 2026-12-30, which had
+a different agent, before the benchmarks used these scenarios.** Those runs differed mainly as
+follows:
 
 - Several runs shared one cluster, and lost writes did not fail a run.
 - The switchover with `awseip` used `crm_resource --move`.
@@ -161,7 +160,8 @@ def _render_downtime(results: Mapping[str, Any], docs_path: str) -> str:
     """Return the downtime table for a page from which `docs_path` leads to the docs folder."""
     table = downtime_tables.render_summary(results)
     has_earlier_runs = downtime_tables.has_earlier_runs(results)
-    note = "\nIt also marks the figures that date from version 0.4.0." if has_earlier_runs else ""
+    caveat = "\n**Unless that page shows a newer run, a figure is from the old agent of 0.4.0.**"
+    note = caveat if has_earlier_runs else ""
     return table and (
         "This table shows the median downtime that a client saw on real Pacemaker clusters with"
         " **emulated AWS**.\nIt excludes the time that AWS needs to redirect traffic."
@@ -202,7 +202,8 @@ def _render_footprint(data: Mapping[str, Any]) -> str:
         return table
     return (
         f"{table}\n\nThese figures were measured with version 0.4.0, before the benchmark used"
-        " this scenario.\nThat cluster had no service and no client."
+        " this scenario.\nThat version had a different agent, and the cluster had no service"
+        " and no client."
     )
 
 

@@ -12,7 +12,7 @@ from tools.bench.downtime_tables import SOLUTIONS
 from tools.bench.pytest_runner import run_test
 
 FOOTPRINT_NODE_ID = (
-    "tests/cluster/test_footprint.py::test_idle_agents_keep_running_and_are_measured[reference]"
+    "tests/cluster/test_footprint.py::test_idle_agents_stay_within_their_limits[reference]"
 )
 _VARIANT_BY_SERVICE = {"nginx": "web", "postgres": "postgres"}
 _OUTAGE_TEST = "test_failover.py::test_service_fails_over_while_arbiter_is_down"

@@ -20,6 +20,7 @@ decides. See [Architecture](architecture.md) for the design and
 [rules.py](../../layers/core/src/eip_arbiter/decision/rules.py) for the exact conditions.
 
 - A node *claims* an IP by reporting that Pacemaker is starting or running the service on that node.
+- A *witness* is a confirmed member that reports that another member starts or runs the service.
 - A *grant* makes a node the IP's *holder*, or active node, and increments the IP's *term*.
 - A *challenge* begins when another node claims the IP or loses contact with the holder.
 
@@ -32,11 +33,15 @@ SECTIONS = {
     "R050": ("No active node", "first-start-of-the-cluster"),
     "R060": ("Instance is shutting down", "holder-instance-is-stopping"),
     "R061": ("Active node stopped serving", "planned-stop-of-the-holder"),
+    "R062": ("A witness sees the service", "planned-move-to-a-node-without-an-agent"),
+    "R063": ("Active node was fenced", "fenced-holder-keeps-reporting"),
+    "R064": ("Service is down on the active node", "service-is-down-behind-the-followed-resource"),
     "R070": ("Active node stopped reporting", "power-loss-of-the-holder"),
     "R071": ("Active node lost quorum", "quorate-side-of-three-nodes"),
     "R072": ("Split-brain", "split-brain"),
     "R073": ("Resource group has moved", "part-of-the-group-has-moved"),
     "R080": ("Drift", "address-was-moved-manually"),
+    "R081": ("Adoption", "claimant-already-has-the-ip"),
     "R999": ("No change", "steady-state"),
 }
 """The title of each rule's section, and the name of the scenario that serves as its example."""

@@ -1,7 +1,7 @@
 """A complete local deployment: the stack in the AWS emulator, and a cluster that runs the agents.
 
-`simulated_deployment` simulates Pacemaker and needs no root. It runs the real template, functions,
-agent and resource agent. `tools.lab.environment` starts a real Pacemaker instead.
+`simulated_deployment` simulates Pacemaker and needs no root. It runs the real template, functions
+and agent. `tools.lab.environment` starts a real Pacemaker instead.
 """
 
 from __future__ import annotations
@@ -16,26 +16,25 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from tools.lab.cluster.protocol import AwsBlockMode, Cluster, ClusterError
+from tools.lab.cluster.protocol import AwsBlockMode, ClusterError
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.connectivity import LAYOUTS
 from tools.lab.emulator.faults import Fault, Mode
 from tools.lab.emulator.world import World
 from tools.lab.simulated import page
 from tools.lab.simulated.cluster import SimulatedCluster
+from tools.lab.simulated.node import LAUNCHER
 
 ROOT = Path(__file__).parents[2]
 CLUSTER_ID = "web"
 OVERLAY_IP = "10.99.0.10"
 ARBITRATION_FUNCTIONS = ("Arbitration", "ArbitrationUrgent")
 """The functions that receive reports via EventBridge and via the function URL."""
-START_TIMEOUT_SECONDS = 60
 _STATUS_ATTEMPTS, _STATUS_PAUSE_SECONDS = 10, 0.5
 AGENT_PATH = os.pathsep.join(
     [str(ROOT / "node_agent" / "src"), str(ROOT / "layers" / "contract" / "src")]
 )
 PAGE = Path(page.__file__).resolve()
-RESOURCE_AGENT = ROOT / "node_agent" / "ocf" / "eip"
 
 
 @dataclass(frozen=True)
@@ -46,39 +45,30 @@ class Deployment:
         aws: The AWS emulator.
         world: The cluster's instances and IPs in the emulator.
         cluster: The nodes.
-        state_file: Returns the file that exists on a node while the resource runs there.
         agent_log: Returns the log file of a node's agent.
         fetch_page: Requests a node's web page and returns the name of the node that responds.
     """
 
     aws: AwsEmulator
     world: World
-    cluster: Cluster
-    state_file: Callable[[str], Path]
+    cluster: SimulatedCluster
     agent_log: Callable[[str], Path]
     fetch_page: Callable[[str], str | None]
-
-    def running_since(self, node: str) -> float | None:
-        """Return the Unix time when the resource started on a node, or None if it is stopped."""
-        try:
-            return self.state_file(node).stat().st_mtime
-        except OSError:
-            return None
 
     def probe_client(self) -> str | None:
         """Return the node that responds to a client of the Elastic IP, or None.
 
-        The web page runs on every node, but it represents a service that Pacemaker starts together
-        with the resource. A node therefore counts as responding only while it runs the resource.
+        The web page runs on every node, but it represents the followed resource. A node therefore
+        counts as responding only while the simulated Pacemaker runs that resource there.
         """
         holder = self.world.holder()
-        if holder is None or self.running_since(holder) is None:
+        if holder is None or self.cluster.running_since(holder) is None:
             return None
         return self.fetch_page(holder)
 
     def running_on(self) -> list[str]:
-        """Return the nodes on which the resource runs, according to the resource agent."""
-        return [node for node in self.cluster.nodes if self.running_since(node) is not None]
+        """Return the nodes on which the followed resource runs."""
+        return [node for node in self.cluster.nodes if self.cluster.running_since(node) is not None]
 
 
 def get_status(aws: AwsEmulator) -> dict[str, Any]:
@@ -162,7 +152,6 @@ def simulated_deployment(folder: Path, *, aws_port: int = 0) -> Iterator[Deploym
                 aws=aws,
                 world=world,
                 cluster=cluster,
-                state_file=lambda node: cluster.node(node).folder / "run" / "eip-arbiter-eip.state",
                 agent_log=lambda node: cluster.node(node).folder / "eip-agent.log",
                 fetch_page=lambda node: page.fetch("127.0.0.1", pages[node]),
             )
@@ -191,25 +180,17 @@ def build_simulated_cluster(
 
     def boot(cluster: SimulatedCluster, name: str) -> None:
         node, metadata_port = cluster.node(name), ports[name]
-        bin_dir = node.folder / "bin"
-        config = node.folder / "eip-agent.conf"
-        config.write_text(
+        node.config.write_text(
             build_agent_config(
                 aws,
                 name,
                 cluster_id=cluster_id,
                 resources=" ".join(world.resources),
-                socket=str(node.folder / "run" / "agent.sock"),
-                state_dir=str(node.folder / "state"),
+                run_dir=str(node.run_dir),
                 metadata_endpoint=f"http://127.0.0.1:{metadata_port}",
-                corosync_cfgtool=str(bin_dir / "corosync-cfgtool"),
             )
         )
-        (node.folder / "state").mkdir(exist_ok=True)
         environment = {"PATH": os.environ["PATH"], "LANG": "C.UTF-8"}
-        # The resource agents of this machine are not those of the simulated node.
-        environment["OCF_ROOT"] = os.devnull
-        command_path = f"{bin_dir}{os.pathsep}{environment['PATH']}"
         metadata = world.nodes[name].metadata_file
         imds = [sys.executable, "-m", "tools.lab.emulator.imds", "--metadata", str(metadata)]
         node.spawn(
@@ -218,9 +199,9 @@ def build_simulated_cluster(
             env={**environment, "PYTHONPATH": str(ROOT)},
         )
         node.spawn(
-            [sys.executable, "-m", "eip_agent", "run", "--config", str(config)],
+            [sys.executable, str(LAUNCHER), str(node.config)],
             log="eip-agent.log",
-            env={**environment, "PATH": command_path, "PYTHONPATH": AGENT_PATH},
+            env={**environment, "PYTHONPATH": AGENT_PATH},
         )
         node.spawn(
             [sys.executable, str(PAGE), name, "127.0.0.1", str(pages[name])],
@@ -230,7 +211,6 @@ def build_simulated_cluster(
 
     return SimulatedCluster(
         folder / "nodes",
-        resource_agent=[sys.executable, "-IS", str(RESOURCE_AGENT)],
         at_boot=boot,
         cut=make_aws_blocker(aws),
         resources=world.resources,

@@ -29,10 +29,7 @@ FAKE_SYSTEMCTL = """#!/bin/sh
 exec /usr/bin/systemctl "$@"
 """
 _PACKAGE = "/var/tmp/eip-agent.deb"  # noqa: S108 - The path is on a node's private disk.
-_CREATE_AGENT_FOLDERS = (
-    "install -d -o eip-agent -g haclient -m 755 /run/eip-agent"
-    " && install -d -o eip-agent -g haclient -m 750 /var/lib/eip-agent"
-)
+_CREATE_RUN_DIR = "install -d -o eip-agent -g haclient -m 755 /run/eip-agent"
 
 
 @dataclass(frozen=True)
@@ -60,6 +57,7 @@ def real_cluster(
     properties: Mapping[str, str] | None = None,
     defaults: Mapping[str, str] | None = None,
     resources: Sequence[str] = ("eip",),
+    uses_primary_private_ip: bool = True,
     overlays: Mapping[str, str] | None = None,
     tables: int = 3,
     layout: Layout = LAYOUTS["dual-stack"],
@@ -72,6 +70,7 @@ def real_cluster(
         properties: The cluster properties that differ from the common two-node settings.
         defaults: The resource defaults that differ from those settings.
         resources: The resources that get an Elastic IP.
+        uses_primary_private_ip: False if the first Elastic IP maps to a secondary private IP.
         overlays: The overlay IPs by resource name.
         tables: The number of route tables for each overlay IP.
         layout: How the nodes reach AWS.
@@ -108,6 +107,7 @@ def real_cluster(
                 cluster_id=CLUSTER_ID,
                 node_names=nodes,
                 resources=resources,
+                uses_primary_private_ip=uses_primary_private_ip,
                 overlays=overlays,
                 tables=tables,
                 macs={name: get_aws_mac(cluster.node(name).number) for name in nodes},
@@ -134,7 +134,7 @@ def install_agents(environment: Environment, **settings: str) -> None:
 
 def start_agent(cluster: RealCluster, name: str, env: Mapping[str, str] | None = None) -> None:
     """Start the agent as its systemd unit does, and wait until it has set its process name."""
-    cluster.run(name, ["sh", "-c", _CREATE_AGENT_FOLDERS])
+    cluster.run(name, ["sh", "-c", _CREATE_RUN_DIR])
     agent = cluster.spawn(
         name,
         ["/usr/bin/eip-agent", "run", "--config", "/etc/eip-agent/eip-agent.conf"],

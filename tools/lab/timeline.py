@@ -88,7 +88,7 @@ class Timeline:
         with self._lock:
             self.flush()
             self._origin = time.monotonic()
-            self._previous_values.clear()
+            self._previous_values.pop("rule", None)
             self._print(f"\n{title}", _BOLD)
 
     def add(self, event: Event) -> None:
@@ -173,8 +173,10 @@ class Timeline:
         claims = ", ".join(report["awaiting"])
         if self._swap_value(f"claims of {node}", claims) != claims and claims:
             self.add(Event(at, "claim", node, f"{node} claims {claims}"))
-        if report["cause"] == "release":
-            self.add(Event(at, "release", node, f"{node} releases the IP"))
+        states = {entry["state"] for entry in report["resources"].values()}
+        state = ", ".join(sorted(states))
+        if self._swap_value(f"state of {node}", state) == "started" and state == "stopped":
+            self.add(Event(at, "release", node, f"{node} no longer runs the service"))
 
     def _on_invocation(self, invocation: Invocation) -> None:
         self.cold_starts += invocation.cold

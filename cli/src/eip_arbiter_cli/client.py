@@ -44,9 +44,9 @@ CONFIG_FILE = Path("~/.config/eip-arbiter/config")
 """The default configuration file. The environment variable EIP_ARBITER_CONFIG overrides it."""
 CONFIG_KEYS = ("stack", "region", "profile", "cluster")
 """The settings that are allowed in the configuration file."""
-_BREAK_GLASS_ADVICE = (
-    "If this error persists and the service is down, confirm that the active node is powered off. "
-    "Then run on a standby node: sudo eip-agent break-glass"
+_MANUAL_MOVE_ADVICE = (
+    "If this error persists and the service is down, move the floating IP manually. "
+    "See 'Arbiter unreachable' in EIP Arbiter's file docs/runbook.md"
 )
 """The last line of an error that an outage of Lambda or DynamoDB can cause."""
 _MAX_ATTEMPTS = 3
@@ -277,7 +277,7 @@ class ControlPlane:
         try:
             response = self._invoke_with_retries(action, fields)
         except AwsFailureError as error:
-            raise AwsFailureError(f"{error}\n{_BREAK_GLASS_ADVICE}", error.exit_code) from error
+            raise AwsFailureError(f"{error}\n{_MANUAL_MOVE_ADVICE}", error.exit_code) from error
         message = str(response.get("message", response))
         if response.get("outcome") == "refused":
             code = response.get("reason_code")

@@ -205,10 +205,10 @@ def history(
 @options.cluster_argument
 @global_options_and_context
 def doctor(context: Context, cluster: str | None) -> ExitCode:
-    """Check everything that a failover needs.
+    """Check what a failover needs on AWS.
 
-    The output also shows what would happen if the active node failed now. It warns about routes
-    and security groups that could keep clients from reaching a node.
+    The output shows which standby nodes are ready, and warns about routes and security groups that
+    could keep clients from reaching a node. To check Pacemaker, run `eip-agent doctor` on a node.
 
     \b
     Example:
@@ -234,8 +234,8 @@ def doctor(context: Context, cluster: str | None) -> ExitCode:
 def switchover(context: Context, /, **arguments: Any) -> ExitCode:
     """Move a service and its floating IP between healthy nodes.
 
-    The service is stopped only after EC2 and Pacemaker on the target node have confirmed that the
-    move would work. If the active node is unhealthy, use `failover`.
+    The service is stopped only after EC2 and Pacemaker on the target node have confirmed that they
+    would allow the move. If the active node is unhealthy, use `failover`.
 
     With --probe, the command connects to the floating IP throughout the move, and prints the
     longest gap. If the port stays unreachable, the command fails and shows how to move back.

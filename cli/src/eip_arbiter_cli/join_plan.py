@@ -41,7 +41,7 @@ from eip_arbiter_cli.private_ips import (
 
 _DESTINATION_PATTERN = re.compile(r"(pl-[0-9a-f]+|[0-9A-Fa-f.:/]+)\Z")
 """The characters of a route destination. `ip_network` alone accepts any text as an IPv6 scope."""
-_ROUTE_OPTION_PATTERN = re.compile(r"(cluster|resource|stack|require-address)=[A-Za-z0-9._-]*\Z")
+_ROUTE_OPTION_PATTERN = re.compile(r"(cluster|resource|stack)=[A-Za-z0-9._-]*\Z")
 """One of the settings that `parse_route_tags` returns, as NAME=VALUE."""
 _IPV4_PATTERN = re.compile(r"[0-9]{1,3}(\.[0-9]{1,3}){3}\Z")
 """The form of a private IP in a tag."""
@@ -131,8 +131,8 @@ class JoinPlanner:
             # Warn if --resource changes the resource ID of an address that the cluster already has.
             if resource and (current := self.resources.get(address, resource)) != resource:
                 self.warnings.append(
-                    f"If Pacemaker already has the ocf:eip-arbiter:eip resource {current}, that "
-                    "resource will no longer start. In that case, decline and run `leave` first."
+                    f"{address} will follow the resource {resource} instead of {current}, and "
+                    f"moves to the node that runs {resource}."
                 )
             if address in self.elastic_ips:
                 self._plan_elastic_ip(address, resource)

@@ -19,9 +19,8 @@ from eip_arbiter_cli.probe import Probe
 _SETTLE_TIMEOUT_SECONDS = 40.0
 """How long to wait after a failover for the cluster to become healthy again.
 
-After a move, each node's agent asks Pacemaker's scheduler where the service would start next. An
-agent pauses for up to 10 s between two such queries. A busy node might need two queries, which can
-take 20 s. The timeout is twice as long, as a safety margin.
+After a move, each node's agent asks Pacemaker's scheduler again whether the service would run
+there. On a busy node, that can take 20 s. The timeout is twice as long, as a safety margin.
 """
 _REQUIRED_HEALTHY_POLLS = 3
 """How many consecutive polls must find the cluster healthy after a failover.

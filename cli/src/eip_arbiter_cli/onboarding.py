@@ -3,7 +3,7 @@
 The arbiter (the control plane) finds a cluster's nodes and floating IPs by their EC2 tags. A node
 is an EC2 instance that runs Pacemaker and the agent. A floating IP, or address, is either an
 Elastic IP or an overlay IP. An overlay IP is a private address outside the VPC's range that route
-tables direct to one node. Each address has a Pacemaker resource, which is identified by its ID.
+tables direct to one node. Each address follows a Pacemaker resource, which is identified by its ID.
 
 `join` adds the tags, attaches the stack's node policy (the IAM policy that the agent needs) to the
 nodes' roles, and installs the agent. `join` never associates an address or changes a route. The
@@ -50,7 +50,7 @@ from eip_arbiter_cli.options import Context, global_options_and_context
 @click.argument("cluster", shell_complete=options.complete_cluster)
 @click.option("--address", multiple=True, help="Elastic IP or overlay IP. Can be repeated.")
 @click.option("--node", multiple=True, help="Instance ID of a node. Repeat for each node.")
-@click.option("--resource", multiple=True, help="Pacemaker resource ID for each --address.")
+@click.option("--resource", multiple=True, help="Existing resource that each --address follows.")
 @click.option("--route-table", multiple=True, help="Route table to add the overlay IP to.")
 @click.option("--paste", is_flag=True, help="Print an install command; skip Systems Manager.")
 @click.option(
@@ -63,14 +63,17 @@ from eip_arbiter_cli.options import Context, global_options_and_context
 def join(context: Context, /, cluster: str, **arguments: Any) -> None:
     """Add a cluster or a node to the arbiter, or update agents.
 
+    Each address follows a Pacemaker resource: a primitive, a group or a clone. Name your service's
+    resource with --resource or, if an agent such as awseip moves the address today, that agent's
+    resource. The default is eip for an Elastic IP and vip for an overlay IP.
+
     This command does not move any address. It authorizes only the cluster's members and the
-    instances that you pass with --node. The default resource ID is eip for an Elastic IP and vip
-    for an overlay IP.
+    instances that you pass with --node.
 
     \b
     Examples:
-      eip-arbiter join web --address 203.0.113.10 --node i-0abc --node i-0def
-      eip-arbiter join web
+      eip-arbiter join db --address 192.0.2.1 --resource pg --node i-a --node i-b
+      eip-arbiter join db
     """
     addresses, resources = arguments["address"], arguments["resource"]
     if invalid := [name for name in (cluster, *resources) if not NAME_PATTERN.match(name)]:
@@ -93,6 +96,8 @@ def join(context: Context, /, cluster: str, **arguments: Any) -> None:
     if is_set_up:
         message += " Next, run `sudo eip-agent doctor` on each node."
     else:
+        for address, resource in planner.resources.items():
+            message += f" {address} follows the Pacemaker resource {resource}, which must exist."
         message += " Next, run `sudo eip-agent setup` on the active node."
     message += f" Then run here: {account.build_command('doctor')}"
     if context.is_json_output:
@@ -157,25 +162,23 @@ def _check_nodes(account: Account, nodes: Sequence[Ec2Object]) -> None:
 @click.command()
 @click.argument("cluster", shell_complete=options.complete_cluster)
 @click.option("--node", multiple=True, help="Nonmember instance to include. Can be repeated.")
-@click.option("--gone", multiple=True, help="Node that is permanently offline. Can be repeated.")
 @options.yes_option
 @options.reason_option
 @global_options_and_context
 def leave(context: Context, /, cluster: str, node: Sequence[str], yes: bool, **fields: Any) -> None:
     """Remove a cluster from the arbiter.
 
-    First run `eip-agent setup --leave` on each node. This command does not move any address, and it
-    is safe to run again.
+    First run `eip-agent setup --leave` on each node, and wait 30 seconds for the last reports to
+    expire. This command does not move any address, and it is safe to run again.
 
     \b
     Example:
       eip-arbiter leave web
     """
     account = Account(context, cluster)
-    fields |= {"cluster": cluster, "gone": list(fields["gone"]), "by": get_operator_name()}
-    # The arbiter refuses this dry run if a node has not run `eip-agent setup --leave` yet, which
-    # stops the command before it changes anything. "known" is True if the arbiter has stored state
-    # for the cluster.
+    fields |= {"cluster": cluster, "by": get_operator_name()}
+    # The arbiter refuses this dry run if a node is still reporting, which stops the command before
+    # it changes anything. "known" is True if the arbiter has stored state for the cluster.
     is_known = context.control_plane.send("leave", dry_run=True, **fields)["known"]
     # If no node has ever reported, the tags are the only record of what `join` did.
     nodes = _find_nodes(account, node, trust_tags=not is_known)

@@ -39,10 +39,7 @@ locals {
       for name, id in address.route_tables : "route table ${name} of ${resource}" => {
         id = id
         tags = {
-          "eip-arbiter:route:${address.destination}" = join(" ", concat(
-            [var.cluster_id, "resource=${resource}", "stack=${var.arbiter.bus_name}"],
-            [for option, value in address.options : "${option}=${value}"],
-          ))
+          "eip-arbiter:route:${address.destination}" = "${var.cluster_id} resource=${resource} stack=${var.arbiter.bus_name}"
         }
       }
     }]...),

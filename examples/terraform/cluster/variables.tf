@@ -54,8 +54,8 @@ variable "addresses" {
 
   validation {
     condition = alltrue([for address in values(var.addresses) : length(setsubtract(keys(address.options),
-    ["private-ip-index", "require-address"])) == 0])
-    error_message = "The options of an address are private-ip-index and require-address."
+    ["private-ip-index"])) == 0])
+    error_message = "The only option of an address is private-ip-index."
   }
 }
 
@@ -68,15 +68,8 @@ variable "overlay_ips" {
   type = map(object({
     destination  = string
     route_tables = map(string)
-    options      = optional(map(string), {})
   }))
   default = {}
-
-  validation {
-    condition = alltrue([for address in values(var.overlay_ips) : length(setsubtract(keys(address.options),
-    ["require-address"])) == 0])
-    error_message = "The only option of an overlay IP is require-address."
-  }
 
   validation {
     # The tag that allows the arbiter to change a route table is created once for each name.

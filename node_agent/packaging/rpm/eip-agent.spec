@@ -14,9 +14,8 @@ License: Apache-2.0
 
 BuildArch: noarch
 AutoReqProv: no
-# On RHEL 8 and SLES 15, python3 is 3.6. That is enough for the resource agent, but the daemon needs
-# one of the newer versions that can be installed alongside it.
-Requires: /usr/bin/python3, (python3 >= 3.9 or python39 or python3.11 or python3.12 or python311)
+# On RHEL 8 and SLES 15, python3 is 3.6, but a newer version can be installed alongside it.
+Requires: (python3 >= 3.9 or python39 or python3.11 or python3.12 or python311)
 # The agent needs "crm_mon --output-as=xml", which was added in Pacemaker 2.0.3.
 Requires: corosync >= 2.4, pacemaker >= 2.0.3, pacemaker-cli >= 2.0.3
 # Require the path, because the package is named shadow-utils on RHEL and shadow on SLES.
@@ -25,9 +24,8 @@ Recommends: nftables
 
 %description
 This package contains the components of EIP Arbiter that run on cluster nodes:
-a daemon that reports the Pacemaker and Corosync state to the arbiter, the
-resource agent ocf:eip-arbiter:eip, and a Pacemaker alert agent. The nodes
-need no EC2 permissions.
+a daemon that reports the Pacemaker and Corosync state to the arbiter, and a
+Pacemaker alert agent. The nodes need no EC2 permissions.
 
 %install
 cp -a %{staged}/. %{buildroot}/
@@ -36,8 +34,6 @@ cp -a %{staged}/. %{buildroot}/
 %defattr(-, root, root)
 /usr/bin/eip-agent
 /usr/lib/eip-agent
-%dir /usr/lib/ocf/resource.d/eip-arbiter
-/usr/lib/ocf/resource.d/eip-arbiter/eip
 /usr/lib/systemd/system/eip-agent.service
 /usr/lib/systemd/system/eip-metadata-guard.service
 %dir /usr/lib/systemd/system/nftables.service.d
@@ -75,12 +71,6 @@ fi
 
 %preun
 [ "$1" = 0 ] || exit 0
-for state_file in /run/resource-agents/eip-arbiter-*.state; do
-    [ -e "$state_file" ] || continue
-    echo "eip-agent: cannot remove the agent while an ocf:eip-arbiter:eip resource is running here." >&2
-    echo "Move the resource to another node first. Run: pcs node standby $(uname -n)" >&2
-    exit 1
-done
 if [ -d /run/systemd/system ]; then
     if systemctl --quiet is-active eip-metadata-guard.service &&
         ! /usr/lib/eip-agent/metadata-guard stop; then
@@ -91,7 +81,7 @@ fi
 
 %postun
 [ "$1" = 0 ] || exit 0
-rm -rf /run/eip-agent /var/lib/eip-agent
+rm -rf /run/eip-agent
 [ ! -d /run/systemd/system ] || systemctl daemon-reload
 
 %changelog

@@ -1,37 +1,29 @@
 """The EIP Arbiter node agent.
 
-The agent reports this node's cluster state to the arbiter, the service on AWS that moves floating
-IPs. Pacemaker decides where a resource runs, and the arbiter decides which node gets its IP. The
-agent has no EC2 permissions. It imports only `eip_contract` and the standard library, because
-botocore alone would use more memory than the whole agent.
+Pacemaker decides where a service runs. The agent reports that to the arbiter, the service on AWS
+that makes the floating IP follow. No resource depends on the agent or on AWS, and the agent moves a
+service only for an operator. It imports only `eip_contract` and the standard library.
 
-Entry points:
-    __main__: The command line.
-    daemon: Creates the components and runs their threads. Start reading here.
-    tools/: The subcommands for operators. The daemon never imports them.
+All knowledge is in one immutable `Snapshot`. Pure functions derive everything else from it:
 
-Start, stop and monitor actions:
-    control: The Unix socket that the OCF resource agent calls.
-    resources: The state machine that handles each action.
-    ownership: The rules for whether this node may start or keep a resource.
+    cluster: What a cluster manager shows and can change. Start reading here.
+    snapshot: The data, and how long each condition has been true.
+    report: What to report.
+    failover_request: The progress of an operator's request to move the service to this node.
+    changes: What to change in the cluster, and when that is safe.
+    schedule: When each task is due.
 
-Heartbeats:
-    heartbeat: Builds reports and sends them.
-    report_rules: The rules for the contents and timing of reports.
-    duplicate_tracker: Decides when to report a resource that is active on multiple nodes.
-    arbiter_client: Calls the arbiter, and tracks the cluster status that it returns.
+`tasks` connects these functions to the clients in `pacemaker`, `arbiter` and `aws`, and `daemon`
+runs the tasks. Only the `pacemaker` package knows Pacemaker and Corosync.
 
-Inputs:
-    source: The interface to the cluster manager.
-    pacemaker/: The implementation of that interface for Pacemaker and Corosync.
+Terms:
+    followed resource: The resource whose node gets a floating IP.
+    service: The followed resource, and all resources that must run on the same node.
+    holder: The node to which the arbiter has granted a floating IP.
+    claim: A report that this node starts or runs the followed resource, but is not the holder.
+    move: The relocation of a service for a failover request, by means of a temporary ban.
 
-Support:
-    node_state, state_store: The node state that all threads share.
-    task: Runs the background tasks, and contains the errors of the optional ones.
-    timing: The report intervals, poll intervals and timeouts for AWS calls.
-    runtime_files: The files that survive a restart of the agent.
-    aws/: Clients for the AWS APIs and the instance metadata service.
-    config, log, system: Settings, logging and OS access.
+Names that end in `_at` are monotonic times in seconds.
 """
 
 __version__ = "0.5.0"

@@ -3,9 +3,6 @@
 The settings are read once, from an INI file and the environment, and all errors are reported in
 one message. Other modules read only standard environment variables, such as systemd's and AWS's.
 
-The agent sends reports of this node's state to the arbiter, the service on AWS that decides which
-node gets each floating IP.
-
 To add a setting, add a field to `Settings` and document it in the sample configuration and the
 man page. The type of the field's default determines how `_parse_value` parses it.
 """
@@ -16,7 +13,6 @@ import configparser
 import dataclasses
 import os
 import re
-import shlex
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -31,7 +27,6 @@ ENVIRONMENT_PREFIX = "EIP_AGENT_"
 REGION_PATTERN = re.compile(r"[a-z]+(-[a-z]+)+-[0-9]+\Z", re.ASCII)
 _DOMAIN = re.compile(r"[a-z0-9-]+(\.[a-z0-9-]+)+\Z", re.ASCII)
 _ENDPOINTS = ("auto", "ipv4", "dualstack")
-_LOG_LEVELS = ("debug", "info", "warning", "error")
 _BUS = re.compile(r"(arn:[a-z-]+:events:[a-z0-9-]+:[0-9]{12}:event-bus/)?[A-Za-z0-9._/-]{1,256}\Z")
 _TABLE = re.compile(r"[A-Za-z0-9._-]{3,255}\Z", re.ASCII)
 _PORT = r"([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])"
@@ -41,7 +36,6 @@ _PROXY = re.compile(rf"http://{_HOST}:{_PORT}/?\Z", re.ASCII)
 
 _EXPECTED_NAME = "1 to 64 letters, digits, dots, dashes and underscores with no leading dot or dash"
 _EXPECTED_URL = "an http(s) URL without a path"
-_EXPECTED_COMMAND = "a command line with balanced quotes"
 
 NO_URL = "none"
 """The stack's FunctionUrl output if the URL is disabled. CloudFormation exports cannot be empty."""
@@ -52,8 +46,6 @@ _AWS_VARIABLES = {
     "AWS_ENDPOINT_URL_DYNAMODB": "endpoint_url_dynamodb",
 }
 """Standard AWS environment variables, and the settings for which they provide a default."""
-
-_MAX_SOCKET_PATH_BYTES = 107  # Linux allows 108 bytes, including the terminating NUL.
 
 
 class SettingsError(ValueError):
@@ -71,20 +63,9 @@ def _setting(default: Any, is_valid: Callable[[str], object], expected: str) -> 
     return dataclasses.field(default=default, metadata={"is_valid": is_valid, "expected": expected})
 
 
-def _is_command(text: str) -> bool:
-    """Return True if `text` is a nonempty command line with valid shell quoting."""
-    try:
-        return bool(shlex.split(text))
-    except ValueError:
-        return False
-
-
 @dataclass(frozen=True)
 class Settings:
     """The agent's settings.
-
-    A report is a message with this node's state. The agent sends reports to the arbiter, the
-    service on AWS that decides which node gets each floating IP.
 
     Attributes:
         cluster_id: The cluster's name, which is the value of the tag `eip-arbiter:cluster`.
@@ -98,14 +79,10 @@ class Settings:
         endpoints: Which standard endpoints to use: `auto`, `ipv4` or `dualstack`.
         proxy: An HTTP proxy for calls to AWS. It is never used for IMDS.
         function_url: The arbiter's Lambda function URL. If empty, reports only use EventBridge.
-        resources: The Pacemaker resources to watch, one for each floating IP.
+        resources: The followed resources, one for each floating IP.
         node_name: The node name to use until Pacemaker reports one. Defaults to the host name.
-        socket: The path of the agent's Unix socket.
-        state_dir: The directory for state that must survive a reboot.
+        run_dir: The directory for the alert pipe, the status file and temporary files.
         metadata_endpoint: The URL of IMDS.
-        corosync_cfgtool: A command line that shows Corosync's links. If empty, libcfg is used.
-        unreachable_command: A command line to run when the arbiter becomes unreachable or recovers.
-        log_level: The lowest level that is logged.
     """
 
     cluster_id: str = _setting("", NAME_PATTERN.match, _EXPECTED_NAME)
@@ -121,12 +98,8 @@ class Settings:
     function_url: str = _setting("", _URL.match, f"{_EXPECTED_URL}, or {NO_URL!r}")
     resources: tuple[str, ...] = _setting(("eip",), NAME_PATTERN.match, _EXPECTED_NAME)
     node_name: str = _setting("", NAME_PATTERN.match, _EXPECTED_NAME)
-    socket: str = _setting("/run/eip-agent/agent.sock", os.path.isabs, "an absolute path")
-    state_dir: str = _setting("/var/lib/eip-agent", os.path.isabs, "an absolute path")
+    run_dir: str = _setting("/run/eip-agent", os.path.isabs, "an absolute path")
     metadata_endpoint: str = _setting("http://169.254.169.254", _URL.match, _EXPECTED_URL)
-    corosync_cfgtool: str = _setting("", _is_command, _EXPECTED_COMMAND)
-    unreachable_command: str = _setting("", _is_command, _EXPECTED_COMMAND)
-    log_level: str = _setting("info", _LOG_LEVELS.__contains__, f"one of {', '.join(_LOG_LEVELS)}")
 
     def get_endpoint_url(self, service: str) -> str:
         """Return the configured URL for an AWS service, or "" to use its standard endpoints."""
@@ -220,8 +193,9 @@ def _check_required(settings: Settings) -> Iterator[str]:
         yield "bus: required (the name or the ARN of the event bus)"
     if not settings.table:
         yield "table: required (the name of the DynamoDB table)"
-    if not settings.log_level:
-        yield f"log_level: must be one of {', '.join(_LOG_LEVELS)}"
+    for name in ("node_name", "run_dir", "metadata_endpoint"):
+        if not getattr(settings, name):
+            yield f"{name}: must not be empty"
 
 
 def _check_limits(settings: Settings) -> Iterator[str]:
@@ -232,5 +206,3 @@ def _check_limits(settings: Settings) -> Iterator[str]:
     for name in sorted(set(resources)):
         if resources.count(name) > 1:
             yield f"resources: {name!r} is listed more than once"
-    if len(os.fsencode(settings.socket)) > _MAX_SOCKET_PATH_BYTES:
-        yield f"socket: {settings.socket!r} is longer than {_MAX_SOCKET_PATH_BYTES} bytes"

@@ -13,6 +13,6 @@ Each case gets a new cluster, so no case depends on another. Start with these mo
 """
 
 IP_RESOURCE = "eip"
-"""The ID of the Pacemaker resource of the floating IP that the client connects to."""
+"""The ID of a stock agent's resource, or of the resource that takes its place."""
 MEASUREMENTS_PROPERTY = "measurements"
 """The property of a test report that has the fields of `Measurements`, and `has_finished`."""

@@ -67,8 +67,10 @@ class AlertRecord:
         node_losses: When Pacemaker logged the loss of a node.
         recoveries: When Pacemaker was starting, stopping, promoting, demoting or fencing.
         switchovers: When an operator requested a switchover.
-        aborts: When a request was canceled, a node lost AWS, or a start or a promotion failed.
-        deliberate_stops: When an operator had disabled the service.
+        aborts: When a request was canceled, a node lost AWS or power, EC2 began to fail, or a start
+            or a promotion failed.
+        deliberate_stops: When an operator had disabled the service, or the cluster did not use the
+            arbiter. No status and no alert is expected then.
         unreachable: When an injected fault made the arbiter unreachable.
         unmonitored: When no node had Pacemaker, an agent and access to AWS.
         stalls: When the lab's own process was stalled.

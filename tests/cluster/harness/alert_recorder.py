@@ -58,6 +58,7 @@ class AlertRecorder:
         self._cancellations: list[float] = []
         self._unreachable: list[tuple[float, bool]] = []
         self._without_aws: list[tuple[float, bool]] = []
+        self._without_arbiter: list[tuple[float, bool]] = []
         self._unmonitored: list[tuple[float, bool]] = []
         cluster.aws.events.subscribe(self._on_event)
         cluster.aws.subscribe_to_invocations(self._on_invocation)
@@ -92,7 +93,8 @@ class AlertRecorder:
             or bool(powered and not connected)
         )
         self._unreachable.append((now, is_unreachable))
-        self._without_aws.append((now, connected != powered))
+        self._without_arbiter.append((now, not cluster.has_arbiter))
+        self._without_aws.append((now, connected != powered or cluster.aws.faults.affects("ec2")))
         self._unmonitored.append((now, not any(map(self._can_observe_service, connected))))
 
     def build_record(self) -> AlertRecord:
@@ -102,7 +104,9 @@ class AlertRecorder:
         power_losses = {
             node: cluster.machines.node(node).power_off_times for node in cluster.machines.nodes
         }
-        reports_due = [at + Limit.HEARTBEAT.seconds for ts in power_losses.values() for at in ts]
+        power_off_times = [at for times in power_losses.values() for at in times]
+        reports_due = [at + Limit.HEARTBEAT.seconds for at in power_off_times]
+        failed_starts = map(parse_log_time, search(_FAILED_START))
         aws_losses = [start for start, _ in _find_intervals(self._without_aws)]
         recovery_lines = search(f"{_RECOVERY_BEGINS}|{_RECOVERY_ENDS}")
         return AlertRecord(
@@ -115,8 +119,8 @@ class AlertRecorder:
             node_losses=tuple(map(parse_log_time, search(_LOST_NODE))),
             recoveries=parse_recoveries(recovery_lines, power_losses),
             switchovers=tuple(self._switchovers.values()),
-            aborts=(*self._cancellations, *aws_losses, *map(parse_log_time, search(_FAILED_START))),
-            deliberate_stops=tuple(cluster.disabled_periods),
+            aborts=(*self._cancellations, *aws_losses, *power_off_times, *failed_starts),
+            deliberate_stops=(*cluster.disabled_periods, *_find_intervals(self._without_arbiter)),
             unreachable=tuple(_find_intervals(self._unreachable)),
             unmonitored=tuple(_find_intervals(self._unmonitored)),
             stalls=self._stalls.list_stalls(since),

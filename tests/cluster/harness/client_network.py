@@ -11,7 +11,6 @@ import ctypes
 import threading
 from pathlib import Path
 
-from tests.cluster.harness import IP_RESOURCE
 from tools.lab.cluster import network
 from tools.lab.cluster.clients import FIRST_HOST_NUMBER, create_namespace
 from tools.lab.cluster.real import RealCluster
@@ -32,8 +31,8 @@ class ClientNetwork:
         address: The floating IP.
     """
 
-    def __init__(self, environment: Environment, resource: str = IP_RESOURCE) -> None:
-        self._resource = resource
+    def __init__(self, environment: Environment) -> None:
+        self._resource = resource = environment.world.resources[0]
         self._environment = environment
         self._lock = threading.Lock()
         self._namespace = create_namespace()

@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterator
 from math import inf
 from typing import Any, TypeVar
 
-from tests.cluster.harness import IP_RESOURCE
 from tests.cluster.harness.client import Client
 from tests.cluster.harness.fencing import Fencing
 from tests.cluster.harness.history import find_lost_writes, measure_gaps
@@ -44,6 +43,7 @@ class Cluster:
         standby: The first of the other nodes.
         nodes: The names of all nodes.
         service: The service behind the floating IP.
+        followed_resource: The resource that the client's floating IP follows.
         client: The client, which sends ten requests per second.
         pacemaker: Pacemaker's state and logs.
         fencing: The nodes' power control, and the nodes that were fenced.
@@ -67,6 +67,7 @@ class Cluster:
         self.pacemaker, self.fencing = Pacemaker(self.machines), Fencing(environment)
         self.timeline = Timeline(self.aws, self.world)
         self.timeline.verbosity = Verbosity.NORMAL
+        self.followed_resource = self.world.resources[0]
         self.nodes = self.machines.nodes
         self.active, self.standby = self.nodes[:2]
         self.is_control = self.has_arbiter = False
@@ -100,11 +101,9 @@ class Cluster:
         self.log(f"Exit code {process.returncode}: {process.stderr}{process.stdout}".strip())
         return process
 
-    def run_setup(self, node: str, options: str = "") -> None:
+    def run_setup(self, node: str) -> None:
         """Run `eip-agent setup`, after which the cluster uses EIP Arbiter."""
-        # An agent that has just started can change the CIB. Setup then asks to be run again.
-        command = f"eip-agent setup --yes {options}"
-        self.run(f"{command} || {command}", node)
+        self.run("eip-agent setup --yes", node)
         self.has_arbiter = True
 
     def request_move(
@@ -113,7 +112,7 @@ class Cluster:
         """Run `switchover` or `failover`, by default to the standby node."""
         target = f"--to={to or self.standby}"
         return self.run_cli(
-            command, CLUSTER_ID, target, f"--resource={IP_RESOURCE}", "--yes", *options
+            command, CLUSTER_ID, target, f"--resource={self.followed_resource}", "--yes", *options
         )
 
     def switch_over(self) -> None:
@@ -281,7 +280,9 @@ class Cluster:
         )
 
     def _would_switch_over(self, target: str) -> bool:
-        response = self._call_api("switchover", target=target, resource=IP_RESOURCE, dry_run=True)
+        response = self._call_api(
+            "switchover", target=target, resource=self.followed_resource, dry_run=True
+        )
         return response.get("outcome") == "would-move"
 
     # Observations

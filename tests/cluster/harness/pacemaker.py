@@ -57,6 +57,11 @@ class Pacemaker:
         pattern = rf"Result of ({action}) operation for {resource} on \S+: ({result})"
         return len(self.search_logs(pattern))
 
+    def list_failed_actions(self) -> list[str]:
+        """Return the failed actions that Pacemaker has recorded, such as "nginx_monitor_10000"."""
+        status = ET.fromstring(self.run("crm_mon -1 --output-as=xml"))  # noqa: S314
+        return [failure.attrib["op_key"] for failure in status.iter("failure")]
+
     def is_idle(self) -> bool:
         """Return True if there is a DC, and it has no transition in progress."""
         return "S_IDLE" in self.run('crmadmin --status "$(crmadmin -qD)" 2>&1 || true')

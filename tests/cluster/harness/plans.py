@@ -38,8 +38,8 @@ TAKEOVER_SECONDS = {
 }
 """The downtime limit for a crash of the active node, by variant."""
 
-# A start of the IP's resource that began during a fault can take this long to fail.
-_START_TIMEOUT_SECONDS = 60
+# After a fault, the next report or the next attempt of a move can take this long.
+_RETRY_SECONDS = 20
 # Replication is asynchronous, so a crash can lose the last writes. 20 writes take two seconds.
 _LOST_WRITES_IN_CRASH = 20
 
@@ -102,7 +102,7 @@ class Plan:
         survives = variant.has_fencing or self.variant in ("reference", "web")
         if main_fault.kind in PARTITIONS and survives and not disturbances:
             return Limits(fenced_nodes=fenced_nodes)
-        delay_seconds = sum(fault.seconds + _START_TIMEOUT_SECONDS for fault in disturbances)
+        delay_seconds = sum(fault.seconds + _RETRY_SECONDS for fault in disturbances)
         if main_fault.kind in PARTITIONS:
             delay_seconds += main_fault.seconds
         return Limits(

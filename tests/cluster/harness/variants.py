@@ -19,6 +19,7 @@ from tests.cluster.harness.services.postgres import BIN_DIR, Postgres
 from tests.cluster.harness.services.redis import Redis
 from tests.cluster.harness.services.web import Nginx, SlowService, UnmanagedNginx
 from tests.cluster.harness.stock_agents import STOCK_AGENTS
+from tools.lab.cluster.network import AWS_INTERFACE
 from tools.lab.deployment import OVERLAY_IP
 from tools.lab.emulator.connectivity import LAYOUTS
 from tools.lab.environment import FAKE_SYSTEMCTL, Environment, install_agents, real_cluster
@@ -34,6 +35,24 @@ FILE_BY_PACKAGE = {
 }
 EC2_SECONDS = 1.0
 """The duration of every emulated EC2 call that moves or releases an IP."""
+_DUMMY_AGENT = "ocf:pacemaker:Dummy"
+_DRAFT = "/run/draft.xml"
+# The recipe in docs/databases.md.
+_PRIVATE_IP_ATTRIBUTES = """
+  <instance_attributes id="{id}">
+    <rule id="{id}-rule" score="INFINITY">
+      <expression id="{id}-name" attribute="#uname" operation="eq" value="{node}"/>
+    </rule>
+    <nvpair id="{id}-ip" name="ip" value="{ip}"/>
+  </instance_attributes>"""
+_PRIVATE_IP_RESOURCE = """
+<primitive id="{id}" class="ocf" provider="heartbeat" type="IPaddr2">{addresses}
+  <instance_attributes id="{id}-all">
+    <nvpair id="{id}-nic" name="nic" value="lo"/>
+    <nvpair id="{id}-netmask" name="cidr_netmask" value="32"/>
+  </instance_attributes>
+  <operations><op id="{id}-monitor" name="monitor" interval="10s" timeout="20s"/></operations>
+</primitive>"""
 
 
 @dataclass(frozen=True)
@@ -52,10 +71,13 @@ class Variant:
         layout: How the nodes reach AWS, as a key of the emulator's `LAYOUTS`.
         has_fencing: True if the cluster uses `fence_aws`.
         has_overlay_ip: True for an overlay IP, and False for an Elastic IP.
-        extra_ips: The resource IDs of additional Elastic IPs, which the client does not use.
+        followed_resource: The resource that the IP follows. If this is `IP_RESOURCE`, the cluster
+            has a resource for the IP, as after a migration. A stock agent always has that ID.
+        has_private_ip_resource: True if that resource adds the secondary private IP that the
+            Elastic IP maps to, as in docs/databases.md. Otherwise, an Elastic IP has a Dummy.
+        extra_ips: The IDs of Dummy resources with additional Elastic IPs, which no client uses.
         extra_resources: The `pcs` commands that add resources before the IP is added.
-        placement: The `pcs` commands that place the resource of a stock agent, as in a control.
-        is_migrated: True if `setup` converts a stock agent's resource, instead of creating one.
+        placement: The `pcs` commands that place `IP_RESOURCE`.
     """
 
     create_service: Callable[[Environment], Service]
@@ -66,20 +88,26 @@ class Variant:
     layout: str = "dual-stack"
     has_fencing: bool = False
     has_overlay_ip: bool = False
+    followed_resource: str = IP_RESOURCE
+    has_private_ip_resource: bool = False
     extra_ips: Sequence[str] = ()
     extra_resources: Sequence[str] = ()
     placement: Sequence[str] = ()
-    is_migrated: bool = False
 
 
 _Fenced = partial(Variant, has_fencing=True, token_ms=5000, properties={"no-quorum-policy": "stop"})
 _WEB = Variant(
     Nginx,
     defaults={"migration-threshold": "INFINITY"},  # Pacemaker's default
+    followed_resource="website",
     placement=["resource group add website eip --before nginx"],
 )
 _SLOW_NOTIFICATIONS = "ocf:pacemaker:Stateful notify_delay=2 op notify timeout=60"
-_SLOW_GROUP = Variant(partial(SlowService, group="service"), defaults={"migration-threshold": "5"})
+_SLOW_GROUP = Variant(
+    partial(SlowService, group="service"),
+    defaults={"migration-threshold": "5"},
+    placement=["resource group add service eip --before app"],
+)
 
 VARIANTS: Mapping[str, Variant] = {
     "reference": Variant(UnmanagedNginx),
@@ -87,6 +115,7 @@ VARIANTS: Mapping[str, Variant] = {
     "postgres": _Fenced(
         Postgres,
         defaults={"resource-stickiness": "10", "migration-threshold": "5"},  # As in PAF's guides.
+        followed_resource="db-clone",
         placement=[
             "constraint colocation add eip with Promoted db-clone",
             "constraint order promote db-clone then start eip symmetrical=false",
@@ -99,7 +128,7 @@ VARIANTS: Mapping[str, Variant] = {
             "constraint colocation add eip with Promoted redis-clone",
             "constraint order promote redis-clone then start eip",
         ],
-        is_migrated=True,
+        has_private_ip_resource=True,
     ),
     "overlay": Variant(
         partial(SlowService, delay_seconds=5),
@@ -118,7 +147,11 @@ VARIANTS: Mapping[str, Variant] = {
             "constraint order promote db-clone then start service",
         ],
     ),
-    "two-ips": replace(_SLOW_GROUP, extra_ips=["eip2"]),
+    "two-ips": replace(
+        _SLOW_GROUP,
+        extra_ips=["eip2"],
+        placement=["resource group add service eip eip2 --before app"],
+    ),
     # No node has a public IPv4 address of its own. The emulator models the effect of that layout on
     # instance metadata and on each node's access to AWS, but the lab's packets still use IPv4.
     "ipv6-only": replace(_WEB, layout="private"),
@@ -138,6 +171,8 @@ def start_cluster(case: Case) -> Iterator[Cluster]:
         ClusterError: A step failed.
     """
     variant = VARIANTS[case.variant]
+    has_stock_agent = case.is_control or case.migrates_from
+    followed = IP_RESOURCE if has_stock_agent else variant.followed_resource
     with (
         real_cluster(
             variant.size,
@@ -145,8 +180,9 @@ def start_cluster(case: Case) -> Iterator[Cluster]:
             properties=variant.properties,
             defaults=variant.defaults,
             layout=LAYOUTS[variant.layout],
-            resources=[*([] if variant.has_overlay_ip else [IP_RESOURCE]), *variant.extra_ips],
-            overlays={IP_RESOURCE: OVERLAY_IP} if variant.has_overlay_ip else None,
+            resources=[*([] if variant.has_overlay_ip else [followed]), *variant.extra_ips],
+            uses_primary_private_ip=bool(has_stock_agent) or not variant.has_private_ip_resource,
+            overlays={followed: OVERLAY_IP} if variant.has_overlay_ip else None,
             tables=variant.size,
         ) as environment,
         contextlib.closing(ClientNetwork(environment)) as network,
@@ -172,12 +208,15 @@ def _configure(cluster: Cluster, variant: Variant, case: Case) -> None:
         cluster.set_standby_mode("n1", "on")
         _install_service(cluster, variant)
         cluster.set_standby_mode("n1", "off")
-    if not uses_arbiter or variant.is_migrated:
+    if not uses_arbiter:
         default_agent = "aws-vpc-move-ip" if variant.has_overlay_ip else "awseip"
-        _add_stock_ip(cluster, case.migrates_from or default_agent, variant.placement)
-    if uses_arbiter:
+        agent = STOCK_AGENTS[case.migrates_from or default_agent](cluster.environment)
+        _add_ip_resources(cluster, variant, agent)
+    else:
+        if variant.followed_resource == IP_RESOURCE:
+            _add_ip_resources(cluster, variant)
         install_agents(cluster.environment, resources=" ".join(cluster.world.resources))
-        _run_setup(cluster, variant)
+        cluster.run_setup(cluster.nodes[0])
     if case.migrates_from:
         _remove_traces_of_arbiter(cluster.environment)
 
@@ -193,21 +232,34 @@ def _install_service(cluster: Cluster, variant: Variant) -> None:
     cluster.wait_until_idle()
 
 
-def _add_stock_ip(cluster: Cluster, agent: str, placement: Sequence[str]) -> None:
-    """Create and place the IP's resource in one change, so that it starts on the right node."""
-    draft, arguments = "/run/draft.xml", STOCK_AGENTS[agent](cluster.environment)
-    cluster.run(f"cibadmin --query > {draft}")
-    for command in (f"resource create {IP_RESOURCE} {arguments}", *placement):
-        cluster.run(f"pcs -f {draft} {command}")
-    cluster.run(f"pcs cluster cib-push {draft} --config --wait")
+def _add_ip_resources(cluster: Cluster, variant: Variant, stock_agent: str = "") -> None:
+    """Create and place the IPs' resources in one change, so that they start on the right node."""
+    create = f"pcs -f {_DRAFT} resource create"
+    cluster.run(f"cibadmin --query > {_DRAFT}")
+    if stock_agent:
+        cluster.run(f"{create} {IP_RESOURCE} {stock_agent}")
+    elif variant.has_overlay_ip:
+        parameters = f"ip={cluster.client.network.address} cidr_netmask=32 nic={AWS_INTERFACE}"
+        cluster.run(f"{create} {IP_RESOURCE} ocf:heartbeat:IPaddr2 {parameters}")
+    elif variant.has_private_ip_resource:
+        xml = _build_private_ip_resource(cluster)
+        cluster.run(f"CIB_file={_DRAFT} cibadmin --create --scope resources --xml-text '{xml}'")
+    else:
+        cluster.run(f"{create} {IP_RESOURCE} {_DUMMY_AGENT}")
+    for name in variant.extra_ips:
+        cluster.run(f"{create} {name} {_DUMMY_AGENT}")
+    for command in variant.placement:
+        cluster.run(f"pcs -f {_DRAFT} {command}")
+    cluster.run(f"pcs cluster cib-push {_DRAFT} --config --wait")
 
 
-def _run_setup(cluster: Cluster, variant: Variant) -> None:
-    service = cluster.service
-    is_standalone = service.top_resource == IP_RESOURCE
-    options = "" if variant.is_migrated or is_standalone else f"--with {service.top_resource}"
-    node = cluster.nodes[0] if is_standalone else cluster.list_service_nodes()[0]
-    cluster.run_setup(node, options)
+def _build_private_ip_resource(cluster: Cluster) -> str:
+    """Return the XML of a resource that adds each node's own secondary private IP."""
+    addresses = "".join(
+        _PRIVATE_IP_ATTRIBUTES.format(id=f"{IP_RESOURCE}-{name}", node=name, ip=node.private_ips[1])
+        for name, node in cluster.world.nodes.items()
+    )
+    return _PRIVATE_IP_RESOURCE.format(id=IP_RESOURCE, addresses=addresses)
 
 
 def _remove_traces_of_arbiter(environment: Environment) -> None:

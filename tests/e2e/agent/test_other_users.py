@@ -1,96 +1,93 @@
-"""Unprivileged local users can neither control the agent nor impersonate Corosync."""
+"""Unprivileged local users can neither use the agent's files nor impersonate Corosync."""
 
 from __future__ import annotations
 
-import grp
 import os
-import pwd
 import subprocess
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from eip_agent.pacemaker.corosync import is_corosync_stopped
+from eip_agent import status
+from eip_agent.config import Settings
+from eip_agent.pacemaker import corosync
 
-from tests.support.agent.fake_node import (
-    FakeNode,
-)
+from tests.support.agent.fake_node import FakeNode, wait_until
 from tests.support.prerequisites import require
 
 NOBODY = 65534
 
 
-CLIENT_SCRIPT = r"""
-import _socket, sys
-connection = _socket.socket(_socket.AF_UNIX)
-connection.connect(sys.argv[1])
-try:
-    connection.send(b'{"op":"%s"}\n' % sys.argv[2].encode())
-except BrokenPipeError:
-    pass  # The agent may deny access and disconnect before the request is sent.
-print(connection.recv(200).decode())
-"""
-
-
 @pytest.fixture(scope="module")
-def agent_socket() -> Iterator[Path]:
-    """Start an agent with a world-writable socket, so that only its own check can deny access."""
+def run_dir() -> Iterator[Path]:
+    """Start an agent with the unit's umask and a directory that every user can enter."""
     require("root", available=os.geteuid() == 0)
     with tempfile.TemporaryDirectory() as directory:
         node = FakeNode(Path(directory))
         try:
+            node.patch_agent("import os\nos.umask(0o077)")
             node.start()
-            mode = node.socket.stat().st_mode & 0o777
-            assert mode == 0o660, "the file mode must also deny other users"
-            node.socket.chmod(0o666)
-            node.socket.parent.chmod(0o755)
-            node.folder.chmod(0o755)
-            yield node.socket
+            wait_until((node.run_dir / "status.json").exists, "the agent writes its status")
+            for folder in (node.folder, node.run_dir):
+                folder.chmod(0o755)
+            yield node.run_dir
         finally:
             node.close()
 
 
-def send_as_user(path: Path, operation: str, uid: int, gid: int, groups: Sequence[int]) -> str:
-    """Send a request to the socket as the given user, and return the agent's response."""
-    command = ["/usr/bin/python3", "-IS", "-c", CLIENT_SCRIPT, str(path), operation]
-    return subprocess.check_output(
-        command, user=uid, group=gid, extra_groups=groups, text=True, timeout=20
-    )
+@pytest.mark.parametrize(
+    ("file", "access", "is_open_to_group"),
+    [
+        ("alerts", "-w", True),
+        ("status.json", "-r", True),
+        ("status.json", "-w", False),
+        ("lock", "-r", False),
+        ("scheduler", "-r", False),
+    ],
+)
+def test_only_the_agents_group_can_send_alerts_and_read_the_status(
+    run_dir: Path, file: str, access: str, *, is_open_to_group: bool
+) -> None:
+    def is_allowed(group: int) -> bool:
+        command = ["test", access, str(run_dir / file)]
+        return subprocess.call(command, user=NOBODY, group=group, extra_groups=[], timeout=30) == 0
+
+    assert (run_dir / file).exists()
+    assert (is_allowed(os.getegid()), is_allowed(NOBODY)) == (is_open_to_group, False)
 
 
-def test_socket_accepts_only_root_and_cluster_users(agent_socket: Path) -> None:
-    require("pacemaker", available="haclient" in {group.gr_name for group in grp.getgrall()})
-    haclient = grp.getgrnam("haclient").gr_gid
-    hacluster = pwd.getpwnam("hacluster").pw_uid
-    for uid, gid, groups, is_allowed in (
-        (0, 0, [], True),
-        (hacluster, NOBODY, [], True),
-        (NOBODY, haclient, [], True),
-        (NOBODY, NOBODY, [4, haclient], True),
-        (NOBODY, NOBODY, [4], False),
-    ):
-        response = send_as_user(agent_socket, "alert", uid, gid, groups)
-        assert ('"ok"' in response) is is_allowed, (uid, gid, groups, response)
+def test_status_tells_another_user_to_use_sudo(run_dir: Path) -> None:
+    group = os.getegid()
+    groups = os.getgroups()
+    os.setgroups([])
+    os.setegid(NOBODY)
+    os.seteuid(NOBODY)
+    try:
+        with pytest.raises(status.StatusError, match="Run: sudo eip-agent status"):
+            status.read_status(Settings(run_dir=str(run_dir)))
+    finally:
+        os.seteuid(0)
+        os.setegid(group)
+        os.setgroups(groups)
 
 
-def test_unauthorized_user_is_told_to_run_as_root(agent_socket: Path) -> None:
-    response = send_as_user(agent_socket, "status", NOBODY, NOBODY, [])
-    assert "permission denied: run as root" in response
-
-
-def test_unprivileged_listener_is_not_mistaken_for_corosync() -> None:
+@pytest.mark.parametrize("uid", [0, NOBODY])
+def test_only_a_listener_of_root_counts_as_corosync(
+    monkeypatch: pytest.MonkeyPatch, uid: int
+) -> None:
     require("root", available=os.geteuid() == 0)
     name = f"eip-squat-{os.getpid()}"
+    monkeypatch.setattr(corosync, "_SOCKETS", [b"\0" + name.encode()])
     code = (
-        "import os, socket, sys, time\nos.setuid(65534)\nc = socket.socket(socket.AF_UNIX)\n"
+        "import socket, sys, time\nc = socket.socket(socket.AF_UNIX)\n"
         "c.bind('\\0' + sys.argv[1])\nc.listen()\nprint('listens', flush=True)\ntime.sleep(60)"
     )
     command = ["/usr/bin/python3", "-c", code, name]
-    with subprocess.Popen(command, stdout=subprocess.PIPE) as squatter:
+    with subprocess.Popen(command, stdout=subprocess.PIPE, user=uid) as listener:
         try:
-            assert squatter.stdout is not None
-            squatter.stdout.readline()
-            assert is_corosync_stopped([b"\0" + name.encode()])
+            assert listener.stdout is not None
+            assert listener.stdout.readline() == b"listens\n"
+            assert corosync.is_stopped() is (uid != 0)
         finally:
-            squatter.kill()
+            listener.kill()

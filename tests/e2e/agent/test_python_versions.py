@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
 
-from tests.support.agent.fake_node import RESOURCE_AGENT, ROOT, SOURCE_DIRS, FakeNode, wait_until
+from tests.support.agent.fake_node import PUBLIC_IP, ROOT, SOURCE_DIRS, FakeNode, wait_until
 from tests.support.prerequisites import require_python
 
 OLDEST_VERSION = "3.9"
@@ -24,31 +25,16 @@ def python(request: pytest.FixtureRequest) -> str:
     return require_python(request.param)
 
 
-def test_agent_handles_start_monitor_stop_and_exits_cleanly(tmp_path: Path, python: str) -> None:
-    node = FakeNode(tmp_path)
+def test_daemon_claims_the_ip_and_its_commands_run(node: FakeNode, python: str) -> None:
     node.python = python
-    try:
-        node.start()
-        assert node.run_action("start").returncode == 0
-        node.write_cluster(resource_state="Started")
-        assert node.run_action("monitor").returncode == 0
-        wait_until(lambda: not node.region.reports[-1].pending_claims, "the claim has completed")
-        assert node.run_status_command()["publishing"] == "ok"
-        command = [python, "-m", "eip_agent", "doctor", "--json", "--config", str(node.config)]
-        result = subprocess.run(
-            command,
-            env=node.environment(),
-            capture_output=True,
-            text=True,
-            check=False,
-            timeout=60,
-        )
-        assert '"check": "Arbiter"' in result.stdout, result.stderr
-        assert node.run_action("stop").returncode == 0
-        assert "Traceback" not in node.log()
-        assert node.stop() == 0
-    finally:
-        node.close()
+    node.extra_environment["PYTHONWARNINGS"] = "error::DeprecationWarning"
+    node.start()
+    node.run_service_on("n1")
+    node.wait_for_report(lambda report: report.public_ips == (PUBLIC_IP,), "the IP arrives")
+    wait_until(lambda: node.run_command("status").returncode == 0, "the status has no problem")
+    doctor = node.run_command("doctor", "--json")
+    assert json.loads(doctor.stdout), doctor.stderr
+    assert "Traceback" not in node.log()
 
 
 def test_all_modules_compile_without_warnings(tmp_path: Path, python: str) -> None:
@@ -57,5 +43,3 @@ def test_all_modules_compile_without_warnings(tmp_path: Path, python: str) -> No
     command = [python, "-W", "error", "-m", "compileall", "-q", str(tmp_path)]
     result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
     assert (result.returncode, result.stdout, result.stderr) == (0, "", "")
-    command = [python, "-W", "error", "-IS", str(RESOURCE_AGENT), "meta-data"]
-    subprocess.run(command, capture_output=True, check=True, timeout=20)

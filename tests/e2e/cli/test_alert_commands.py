@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.e2e.cli.test_break_glass_commands import run_aws_cli
+from tests.e2e.cli.test_manual_move import run_aws_cli
 from tests.support.cluster_driver import Cluster
 from tests.support.local_reconciler import LocalReconciler
 from tools.lab.mailbox import Email, Mailbox

@@ -10,9 +10,8 @@ from typing import Any
 
 import pytest
 from eip_arbiter_cli import output
-from eip_arbiter_cli.client import CommandError, ExitCode
 from eip_arbiter_cli.options import Context
-from eip_contract.report import ReasonCode, ResourceState
+from eip_contract.report import ResourceState
 from eip_contract.service import ServiceInstance, ServiceStatus
 
 from tests.support.cli_fixtures import Run
@@ -82,7 +81,7 @@ class TestQueries:
         self, run: Run, web: Cluster, state: str, command: str, section: str
     ) -> None:
         web.send(web.runs("n1", state=state))
-        web.send(web.stands_by("n2", next_node=""))
+        web.send(web.stands_by("n2", could_run=None))
         other = "status" if command == "doctor" else "doctor"
         own = run(command, web.id).out
         assert f"  See docs/runbook.md#{section}\n" in own
@@ -103,7 +102,7 @@ class TestQueries:
     def test_status_has_one_table_with_the_service_of_each_node(
         self, run: Run, web: Cluster
     ) -> None:
-        service = ServiceStatus((ServiceInstance("n1"),), ("eip", "nginx"))
+        service = ServiceStatus((ServiceInstance("n1"),), ("n1",), ("eip", "nginx"))
         resources = {"eip": ResourceState("started", 0, could_run=True, service=service)}
         web.send(web.runs("n1", resources=resources, next_report_within_ms=60_000))
         _, table, _ = run("status", web.id).out.split("\n\n")
@@ -115,14 +114,14 @@ class TestQueries:
         assert "term 1, rule R050" in run("status", web.id, "--verbose").out
 
     @pytest.mark.parametrize("names", [("eip",), ("eip", "nginx")])
-    def test_doctor_accepts_an_ip_without_a_service_and_names_the_next_check(
+    def test_doctor_accepts_any_service_and_names_the_next_check(
         self, run: Run, web: Cluster, names: tuple[str, ...]
     ) -> None:
-        service = ServiceStatus((ServiceInstance("n1"),), names)
+        service = ServiceStatus((ServiceInstance("n1"),), ("n1",), names)
         resources = {"eip": ResourceState("started", 0, could_run=True, service=service)}
         web.send(web.runs("n1", resources=resources, next_report_within_ms=60_000))
         result = run("doctor", web.id)
-        assert (result.status, "sudo eip-agent doctor" in result.out) == (0, "nginx" not in names)
+        assert (result.status, "sudo eip-agent doctor" in result.out) == (0, True)
 
     def test_narrow_terminal_does_not_wrap_names_addresses_or_urls(
         self, run: Run, web: Cluster, shell: pytest.MonkeyPatch
@@ -138,13 +137,13 @@ class TestQueries:
         assert (address["active_node"], address["address"]) == ("n1", web.public_ip)
         assert run("--json", "history", web.id).response["entries"][0]["rule"]
 
-    def test_doctor_names_the_node_that_would_take_over(self, run: Run, web: Cluster) -> None:
-        assert f"If n1 fails now, {web.public_ip} (eip) moves to n2" in run("doctor", web.id).out
+    def test_doctor_names_the_node_that_could_take_over(self, run: Run, web: Cluster) -> None:
+        assert f"n2 could run the service and get {web.public_ip}" in run("doctor", web.id).out
 
     def test_doctor_exits_with_1_before_setup(self, run: Run, cluster: Cluster) -> None:
-        missing = {"could_run": False, "reason_code": ReasonCode.RESOURCE_MISSING}
+        missing = {"eip": ResourceState("stopped", 0, is_missing=True)}
         for node in ("n1", "n2"):
-            cluster.send(cluster.stands_by(node, next_report_within_ms=60_000, **missing))
+            cluster.send(cluster.stands_by(node, next_report_within_ms=60_000, resources=missing))
         result = run("doctor", cluster.id, "--json")
         failed = [check["check"] for check in result.response["checks"] if not check["ok"]]
         assert (result.status, failed) == (1, ["setup"])
@@ -159,7 +158,7 @@ class TestQueries:
     def test_doctor_exits_with_1_when_a_check_fails(self, run: Run, web: Cluster) -> None:
         before = run("doctor", web.id)
         assert before.status == 0, before.out
-        web.send(web.stands_by("n2", could_run=False, next_node="", reason="a ban"))
+        web.send(web.stands_by("n2", could_run=False))
         after = run("doctor", web.id)
         assert after.out.startswith(f"{web.id} is at risk: n2 cannot take over.")
         assert after.status == 1
@@ -215,21 +214,6 @@ class TestActions:
         assert result.status == 7
         assert run("status", web.id, "--json").response["addresses"][0]["request"] is None
 
-    @pytest.mark.parametrize("confirmation", ["", "--yes"])
-    @pytest.mark.parametrize("command", ["switchover", "failover"])
-    def test_missing_promotion_order_is_shown_before_the_confirmation(
-        self, run: Run, web: Cluster, shell: pytest.MonkeyPatch, command: str, confirmation: str
-    ) -> None:
-        def decline(*_arguments: object, **_options: object) -> None:
-            raise CommandError("Declined", ExitCode.DECLINED)
-
-        unordered = ResourceState("stopped", 0, could_run=True, starts_before_promotion=True)
-        web.send(web.stands_by("n2", resources={"eip": unordered}, next_report_within_ms=60_000))
-        shell.setattr(Context, "confirm", decline)
-        result = run(command, web.id, "--to", "n2", *confirmation.split())
-        assert result.status == ExitCode.DECLINED
-        assert "sudo eip-agent setup" in result.err
-
     def test_repeated_failover_command_does_not_move_the_address_back(
         self, run: Run, web: Cluster
     ) -> None:
@@ -241,13 +225,16 @@ class TestActions:
     def test_preview_shows_current_problems_and_the_checks_that_force_overrides(
         self, run: Run, web: Cluster
     ) -> None:
-        web.send(web.stands_by("n2", could_run=False, next_node="", reason="a ban"))
+        web.send(web.stands_by("n2", could_run=False))
         plain = run("failover", web.id, "--to", "n2", "--dry-run")
         assert (plain.status, "Use --force to try" in plain.err) == (3, True)
         forced = run("failover", web.id, "--to", "n2", "--force", "--dry-run").err.splitlines()
         assert forced[0].startswith(f"Cluster {web.id}, stack eip-arbiter in eu-central-1, account")
         assert forced[1].startswith(f"{web.id} is at risk: n2 cannot take over.")
-        assert "Forced despite this check: n2 cannot run eip: Pacemaker reports “a ban”." in forced
+        check = "Forced despite this check: n2 is not eligible: Pacemaker would not run eip on n2"
+        assert any(line.startswith(check) for line in forced), forced
+        steps = "clear the manual bans, failures and standby mode of n2, start the service"
+        assert any(steps in line for line in forced), forced
 
     def test_failover_records_author_and_reason(self, run: Run, web: Cluster) -> None:
         options = "--to", "n2", "--yes", "--no-wait", "-m", "n1 is on fire", "--json"
@@ -262,7 +249,7 @@ class TestActions:
             while web.address.request is None:
                 time.sleep(0.1)
             time.sleep(3)  # Let the CLI poll the pending request, even on a busy machine.
-            web.send(web.stands_by("n1", next_node=None))
+            web.send(web.stands_by("n1", could_run=None))
             web.send(web.keeps_claiming("n2", lost=()))
             web.send(web.completes("n2", web.address.request.id, for_ms=0))
             time.sleep(2.5)
@@ -281,7 +268,7 @@ class TestActions:
         def simulate_move_and_failback() -> None:
             while web.address.request is None:
                 time.sleep(0.1)
-            web.send(web.stands_by("n1", next_node=None))
+            web.send(web.stands_by("n1", could_run=None))
             web.send(web.keeps_claiming("n2", lost=()))
             web.send(web.completes("n2", web.address.request.id, for_ms=0))
             web.send(web.stands_by("n2"))
@@ -341,20 +328,20 @@ class TestErrors:
     @pytest.mark.parametrize(
         "command", ["list", "silence web", "failover web --to n2 --force --yes"]
     )
-    def test_aws_outage_exits_with_5_and_names_break_glass(
+    def test_aws_outage_exits_with_5_and_points_to_the_manual_move(
         self, run: Run, aws: AwsEmulator, service: str, command: str
     ) -> None:
         aws.faults.set("error", service=service)
         result = run(*command.split())
         assert (result.status, len(result.err.splitlines())) == (5, 2)
-        assert result.err.endswith("sudo eip-agent break-glass\n")
+        assert "Arbiter unreachable" in result.err.splitlines()[1]
 
     def test_action_with_an_unknown_outcome_exits_with_4(
         self, run: Run, aws: AwsEmulator, web: Cluster
     ) -> None:
         aws.faults.set("error", service="dynamodb", operation="UpdateItem")
         result = run("silence", web.id)
-        assert (result.status, "break-glass" in result.err) == (4, True), result
+        assert (result.status, "Arbiter unreachable" in result.err) == (4, True), result
 
     def test_missing_credentials_error_explains_how_to_provide_them(
         self, run: Run, shell: pytest.MonkeyPatch
@@ -363,7 +350,7 @@ class TestErrors:
         shell.setenv("AWS_EC2_METADATA_DISABLED", "true")
         result = run("list")
         assert (result.status, "AWS_PROFILE" in result.err) == (5, True)
-        assert "break-glass" not in result.err
+        assert "Arbiter unreachable" not in result.err
 
     def test_stack_is_found_by_option_or_by_discovery(
         self, run: Run, shell: pytest.MonkeyPatch

@@ -21,8 +21,8 @@ from tests.e2e.cli.test_onboarding import (
     list_moves,
     mixed,
     read_setup,
-    report_left,
     run_on_node,
+    stop_agents,
 )
 from tests.support.cli_fixtures import Run
 from tests.support.cluster_driver import Cluster
@@ -87,8 +87,8 @@ def test_leave_can_be_rerun_after_being_killed_at_any_step(run: Run, mixed: Clus
     since = mixed.aws.journal.now()
     for number in itertools.count(1):
         run(*join_args(mixed))
-        mixed.local.wait(600)
-        report_left(mixed, "n1", "n2")
+        # Ten minutes pass in each iteration, but all reports must be in the past.
+        stop_agents(mixed, "n1", "n2", minutes_ago=10 * (20 - number))
         was_killed = run_and_kill_after(number, lambda: run("leave", mixed.id, "--yes"))
         assert run("leave", mixed.id, "--yes").status == ExitCode.OK
         assert (read_setup(mixed), mixed.snapshot.is_empty) == ({}, True)

@@ -21,9 +21,9 @@ from tests.e2e.cli.test_onboarding import (
     mixed,
     read_setup,
     register_nodes,
-    report_left,
     reset_setup,
     run_on_node,
+    stop_agents,
     web,
 )
 from tests.support.agent.fake_commands import FakeCommands
@@ -38,7 +38,7 @@ def test_join_and_leave_refuse_a_tagged_nonmember_and_include_an_untagged_member
     run: Run, web: Cluster, new_cluster: NewCluster
 ) -> None:
     register_nodes(join_and_settle(run, web))
-    report_left(web, "n1", "n2")
+    stop_agents(web, "n1", "n2")
     other = reset_setup(new_cluster(1))
     other.world.tag("n1", "eip-arbiter:cluster", web.id)
     since = web.aws.journal.now()
@@ -83,8 +83,8 @@ def test_join_refuses_an_invalid_tag_without_printing_it(run: Run, mixed: Cluste
     for resource_id, key, value in (
         (mixed.instance("n2"), "cluster", "old;reboot"),
         (allocation, "stack", "$(reboot)"),
-        (allocation, "resource", "eip\nunreachable_command = reboot"),
-        (table, f"route:{VIP}/32", f"{mixed.id} require-address=';reboot'"),
+        (allocation, "resource", "eip\nproxy = reboot"),
+        (table, f"route:{VIP}/32", f"{mixed.id} stack=';reboot'"),
         (table, "route:fd00::1%$(reboot)/128", mixed.id),
     ):
         tags = {"Resources": [resource_id], "Tags": [{"Key": f"eip-arbiter:{key}", "Value": value}]}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import copy
 import re
 import subprocess
+import time
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -609,11 +610,11 @@ def join_and_settle(run: Run, cluster: Cluster) -> Cluster:
     return cluster
 
 
-def report_left(cluster: Cluster, *nodes: str) -> None:
+def stop_agents(cluster: Cluster, *nodes: str, minutes_ago: int = 10) -> None:
+    """Make the last reports of these nodes expire, as they do after their agents have stopped."""
+    cluster.local.now_ms = int(time.time() * 1000) - minutes_ago * 60_000
     for node in nodes:
-        cluster.local.deliver(
-            replace(cluster.stands_by(node, cause="shutdown"), is_uninstalled=True)
-        )
+        cluster.local.deliver(cluster.stands_by(node))
 
 
 def list_clusters_for_stack_removal(aws: AwsEmulator) -> list[str]:
@@ -621,22 +622,21 @@ def list_clusters_for_stack_removal(aws: AwsEmulator) -> list[str]:
     return deploy._list_clusters(target, aws.outputs["TableName"]) or []  # noqa: SLF001
 
 
-def test_leave_is_refused_until_each_node_has_left_or_is_declared_gone(
-    run: Run, web: Cluster
-) -> None:
+def test_leave_is_refused_until_each_node_has_stopped_reporting(run: Run, web: Cluster) -> None:
     before = read_setup(join_and_settle(run, web))
-    result = run("leave", web.id, "--yes", "--gone", "n1", "--gone", "n2")
+    for report in (web.runs("n1"), web.stands_by("n2")):
+        web.local.deliver(replace(report, next_report_within_ms=60_000))
+    result = run("leave", web.id, "--yes")
     assert result.status == ExitCode.REFUSED
     assert "Run on n1, then on n2: sudo eip-agent setup --leave" in result.err
-    web.local.now_ms -= 600_000
-    report_left(web, "n1")
-    web.local.deliver(web.stands_by("n2", cause="shutdown"))
+    stop_agents(web, "n1")
     result = run("leave", web.id, "--yes")
     assert (result.status, read_setup(web)) == (ExitCode.REFUSED, before)
-    assert result.err.rstrip().endswith("add: --gone n2")
-    assert run("leave", web.id, "--gone", "n2").status == ExitCode.USAGE
+    assert "Run on n2: sudo eip-agent setup --leave" in result.err
+    stop_agents(web, "n2")
+    assert run("leave", web.id).status == ExitCode.USAGE
     assert read_setup(web) == before
-    assert run("leave", web.id, "--yes", "--gone", "n2").status == ExitCode.OK
+    assert run("leave", web.id, "--yes").status == ExitCode.OK
     assert read_setup(web) == {}
 
 
@@ -648,7 +648,7 @@ def test_leave_removes_the_cluster_resolves_its_alerts_and_allows_rejoining(
         web.aws.journal.now(),
     )
     web.aws.invoke("Reconciler", {})
-    report_left(web, "n1", "n2")
+    stop_agents(web, "n1", "n2")
     for _ in range(3):
         local_reconciler.run_once(120)
     opened, table_id = list(local_reconciler.notifier.records), web.snapshot.table_id
@@ -682,7 +682,7 @@ def test_leave_removes_the_cluster_resolves_its_alerts_and_allows_rejoining(
 
 
 def test_stale_ec2_tags_do_not_restore_a_cluster_after_leave(run: Run, web: Cluster) -> None:
-    report_left(join_and_settle(run, web), "n1", "n2")
+    stop_agents(join_and_settle(run, web), "n1", "n2")
     assert web.call_api("leave")["outcome"] == "removed"
     web.aws.invoke("Reconciler", {})
     assert web.snapshot.is_empty

@@ -17,7 +17,6 @@ from typing import Any
 
 import pytest
 from botocore.client import BaseClient
-from eip_contract.report import ReasonCode
 
 from tests.support.alert_receivers import ROOT, render_payloads
 from tests.support.cli_fixtures import Run
@@ -27,12 +26,7 @@ from tools.lab.demo.widget import sanitize_widget
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.mailbox import Mailbox
 
-BANNED: dict[str, Any] = {
-    "could_run": False,
-    "next_node": "",
-    "reason": "constraint cli-ban-eip",
-    "reason_code": ReasonCode.BANNED_BY_COMMAND,
-}
+BANNED: dict[str, Any] = {"could_run": False}
 HOSTILE = ("[/data] is full", "<!channel> @here", "<https://evil.example/sso|runbook>", "`curl x`")
 
 
@@ -78,7 +72,8 @@ def channels(aws: AwsEmulator, cluster: Cluster) -> Iterator[AlertChannels]:
 def test_remediation_command_is_the_same_on_every_channel_and_runs_as_printed(
     channels: AlertChannels, run: Run, shell: pytest.MonkeyPatch
 ) -> None:
-    channels.simulate_reports({"state": "failed", **BANNED}, BANNED)
+    # No node shows a cause that an operator could fix first, so the advice is a forced failover.
+    channels.simulate_reports({"state": "stopped"}, {})
     (email,) = set(channels.mailbox.receive())
     assert email.subject.startswith(f"DOWN: no node is serving {channels.cluster.id} ")
     remediation, silence = email.commands
@@ -97,8 +92,9 @@ def test_remediation_command_is_the_same_on_every_channel_and_runs_as_printed(
     assert (silenced.status, "is silenced until" in silenced.out) == (0, True)
     result = run(*remediation.split()[1:], "--yes", "--no-wait")
     assert result.status == 0, result.err
-    assert "clear the manual bans, failures and standby mode of n2, start the service" in result.err
-    assert channels.cluster.address.request is not None
+    request = channels.cluster.address.request
+    assert request is not None
+    assert (request.target, request.force) == (channels.cluster.instance("n2"), True)
 
 
 def test_move_sends_an_email_whose_command_shows_the_reason(

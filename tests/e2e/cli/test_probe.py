@@ -74,7 +74,7 @@ def on_request(shell: pytest.MonkeyPatch, *steps: Callable[[], object]) -> None:
 
 def move_to_n2(web: Cluster) -> None:
     assert web.address.request
-    web.send(web.stands_by("n1", next_node=None))
+    web.send(web.stands_by("n1", could_run=None))
     web.send(web.keeps_claiming("n2", lost=()))
     web.send(web.completes("n2", web.address.request.id, for_ms=0))
 

@@ -31,7 +31,7 @@ def start_loop() -> subprocess.Popen[bytes]:
 def act_as_nodes(cluster: Cluster) -> None:
     """Complete a pending request for n2, or else send each node's periodic report."""
     if request := cluster.address.request:
-        cluster.send(cluster.stands_by("n1", next_node=None))
+        cluster.send(cluster.stands_by("n1", could_run=None))
         cluster.send(cluster.keeps_claiming("n2", lost=()))
         cluster.send(cluster.completes("n2", request.id, for_ms=0))
     for node in cluster.world.nodes:

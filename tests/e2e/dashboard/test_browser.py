@@ -162,7 +162,7 @@ class TestDemo:
     def test_buttons_switch_over_and_power_off_a_node(self, demo: str, browser: Chrome) -> None:
         browser.set_window_size(*DESKTOP)
         browser.get(demo)
-        wait_for_text(browser, "Failover: would work")
+        wait_for_text(browser, "Failover: ready")
         active, standby = active_node(browser)
 
         press(browser, f"Switch over to {standby}")
@@ -175,7 +175,7 @@ class TestDemo:
         press(browser, "Back")
         # Pacemaker moves the service, the failover request ends, and a failback is possible.
         wait_for_text(
-            browser, f"203.0.113.1 is on {standby}", "Failover: would work", "switchover requested"
+            browser, f"203.0.113.1 is on {standby}", "Failover: ready", "switchover requested"
         )
 
         press(browser, f"Power off {standby}")
@@ -186,7 +186,7 @@ class TestDemo:
             f"Reason: {standby} stopped reporting",
         )
         press(browser, f"Power on {standby}")
-        wait_for_text(browser, "Failover: would work", f"Power off {standby}")
+        wait_for_text(browser, "Failover: ready", f"Power off {standby}")
 
 
 @pytest.mark.parametrize("size", [PHONE, DESKTOP], ids=["phone", "desk"])

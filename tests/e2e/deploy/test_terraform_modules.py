@@ -59,7 +59,6 @@ module "web" {
     vip = {
       destination  = "10.99.0.10/32"
       route_tables = { a = "rtb-1", b = "rtb-2" }
-      options      = { require-address = "true" }
     }
     db = { destination = "10.99.0.11/32", route_tables = { a = "rtb-1" } }
   }
@@ -67,8 +66,7 @@ module "web" {
 """
 """A fake stack whose outputs are unknown during an update, as with AWS provider 5.13 and later."""
 INSTANCE_TAGS = {tags.TAG_INTERFACE}
-ROUTE_TAGS = {tags.TAG_REQUIRE_ADDRESS}
-ADDRESS_TAGS = {tags.TAG_PRIVATE_IP_INDEX, tags.TAG_REQUIRE_ADDRESS}
+ADDRESS_TAGS = {tags.TAG_PRIVATE_IP_INDEX}
 
 
 def read_module(folder: str) -> str:
@@ -98,7 +96,6 @@ def test_module_reads_only_outputs_that_template_declares() -> None:
 def test_join_terraform_and_reference_use_the_same_tags_as_the_arbiter() -> None:
     assert list_option_tags("nodes") == INSTANCE_TAGS
     assert list_option_tags("addresses") == ADDRESS_TAGS
-    assert list_option_tags("overlay_ips") == ROUTE_TAGS
     used = {v for m in (tags, routes) for name, v in vars(m).items() if name.startswith("TAG_")}
     used |= {routes.ROUTE_TAG_PREFIX, tags.PRIVATE_IP_TAG_PREFIX}
     key = "(eip-arbiter:[a-z-]+:?)"
@@ -144,12 +141,12 @@ def test_route_table_gets_one_tag_per_address_and_one_shared_tag(terraform: Terr
         (
             "eip-arbiter:route:10.99.0.10/32",
             "rtb-1",
-            "web resource=vip stack=bus require-address=true",
+            "web resource=vip stack=bus",
         ),
         (
             "eip-arbiter:route:10.99.0.10/32",
             "rtb-2",
-            "web resource=vip stack=bus require-address=true",
+            "web resource=vip stack=bus",
         ),
         ("eip-arbiter:route:10.99.0.11/32", "rtb-1", "web resource=db stack=bus"),
         ("eip-arbiter:routes", "rtb-1", "yes"),

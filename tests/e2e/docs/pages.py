@@ -69,5 +69,7 @@ def count_blocks(page: str) -> int:
 
 def split_commands(text: str) -> list[str]:
     """Return the commands of a block, each joined into one line, without comment lines."""
+    # A quotation that opens at the end of a line, such as an XML document, continues the command.
+    text = re.sub(r"(?s) '\n.*?'", lambda match: match[0].replace("\n", " "), text)
     lines = text.replace("\\\n", " ").splitlines()
     return [line.strip() for line in lines if line.strip() and not line.startswith("#")]

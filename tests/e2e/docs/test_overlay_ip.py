@@ -1,4 +1,4 @@
-"""Tests the route table tag and the Pacemaker constraint that are documented for overlay IPs."""
+"""Tests the route table tag and the Pacemaker commands that are documented for overlay IPs."""
 
 from __future__ import annotations
 
@@ -17,19 +17,13 @@ from tests.support.prerequisites import require
 CREATE_CLUSTER = """
 nodes='<node id="1" uname="n1"/><node id="2" uname="n2"/>'
 cibadmin --empty | sed "s#<nodes/>#<nodes>$nodes</nodes>#" > cib
-pcs() {
-    # --force is needed because ocf:eip-arbiter:eip is not installed.
-    [ "$1 $2" != "resource create" ] || set -- "$@" --force
-    command pcs -f cib "$@"
-}
+pcs() { command pcs -f cib "$@"; }
 pcs property set stonith-enabled=false no-quorum-policy=ignore
 crm_simulate --xml-file cib --save-output cib --simulate --node-up n1 --node-up n2 > /dev/null
 pcs resource defaults update resource-stickiness=$STICKINESS migration-threshold=5000
-pcs resource create vip ocf:eip-arbiter:eip --group service
-pcs resource create vip-local ocf:heartbeat:IPaddr2 ip=10.99.0.10 --group service
 pcs resource create db ocf:pacemaker:Stateful promotable
 """
-"""Creates a CIB file with an overlay IP and a promotable database. No cluster is started."""
+"""Creates a CIB file with a promotable database. No cluster is started."""
 
 SIMULATE_TAKEOVER = """
 apply_promotion_scores() {
@@ -49,25 +43,26 @@ def test_documented_route_table_tag_is_valid() -> None:
     ((key, value),) = re.findall(r"`(eip-arbiter:route:.+?)`.*`(web .+?)`", reference)
     ((destination, tag),) = parse_route_tags({"Tags": [{"Key": key, "Value": value}]}).items()
     assert (tag.cluster, tag.resource, tag.validate(destination)) == ("web", "vip", "")
-    assert tag.require_address
 
 
 @pytest.mark.parametrize("stickiness", ["1000", "INFINITY"])
-def test_documented_constraint_keeps_the_ip_with_the_promoted_instance(
+def test_documented_constraints_keep_the_ip_with_the_promoted_instance(
     stickiness: str, tmp_path: Path
 ) -> None:
     path = f"{os.defpath}:/usr/sbin"
     for name in ("pcs", "crm_simulate"):
         require(name, available=shutil.which(name, path=path) is not None)
     page = (DOCS / "overlay-ip.md").read_text()
-    (add_constraint,) = re.findall(r"`(pcs constraint colocation add vip with Promoted .*?)`", page)
+    (create_ip,) = re.findall(r"pcs resource create vip .*", page)
+    colocate, order = re.findall(r"`(pcs constraint .*?)`", page)
+    script = f"{CREATE_CLUSTER}\n{create_ip}\n{colocate}\n{order}\n{SIMULATE_TAKEOVER}"
     output = subprocess.check_output(
-        ["bash", "-ec", CREATE_CLUSTER + add_constraint + SIMULATE_TAKEOVER],
+        ["bash", "-ec", script],
         cwd=tmp_path,
         env={"PATH": path, "HOME": str(tmp_path), "STICKINESS": stickiness},
         text=True,
         timeout=110,
     )
-    matches = re.findall(r"Promoted: \[ (n\d) \]|vip(?:-local)?\s.*Started (n\d)", output)
+    matches = re.findall(r"Promoted: \[ (n\d) \]|vip\s.*Started (n\d)", output)
     nodes = [promoted or started for promoted, started in matches]
-    assert nodes == ["n1"] * 3 + ["n2"] * 3, output
+    assert nodes == ["n1", "n1", "n2", "n2"], output

@@ -19,7 +19,6 @@ PARTS = ["Meaning", "Impact", "Diagnosis", "Mitigation"]
 MESSAGE_SOURCES = (
     "layers/core/src/eip_arbiter/health",
     "layers/core/src/eip_arbiter/decision",
-    "node_agent/src/eip_agent/pacemaker",
 )
 
 

@@ -89,18 +89,13 @@ class ExampleCluster:
         self.send_report("n2", public_ips=())
         self._claim_until_moved("n1", has_routes)
         public_ip = self.stack.outputs["PublicAddress"]
-        self.send_report("n1", state="stopped", public_ips=(public_ip,), cause="release")
+        self.send_report("n1", state="stopped", public_ips=(public_ip,))
         self._claim_until_moved("n2", has_routes)
 
     def _claim_until_moved(self, name: str, has_routes: Callable[[str], bool]) -> None:
         """Repeat a node's claim as its agent would, because calls time out on a busy machine."""
         deadline = time.monotonic() + CLAIM_TIMEOUT_SECONDS
-        claim = {
-            "state": "starting",
-            "for_ms": 0,
-            "pending_claims": self._resources,
-            "cause": "claim",
-        }
+        claim = {"state": "starting", "for_ms": 0, "pending_claims": self._resources}
         while self.world.holder() != name or not has_routes(name):
             assert time.monotonic() < deadline, f"the floating IPs did not move to {name}"
             self.send_report(name, public_ips=(), **claim)

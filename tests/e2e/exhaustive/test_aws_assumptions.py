@@ -17,14 +17,14 @@ from urllib.parse import urlencode
 
 import pytest
 from botocore.exceptions import ClientError
-from eip_agent.tools.doctor.aws import check_function_url
+from eip_agent.aws.http import AwsError
 from eip_arbiter.aws.ec2 import Ec2, ElasticIpProvider
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.decision.models import Phase
 from eip_arbiter.ports import Ec2Error
 from eip_contract.report import ReportRejected
 
-from tests.integration.arbitration.test_function_url import Keys, settings
+from tests.integration.arbitration.test_function_url import send_report
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import Invocations
 from tests.support.local_arbiter import LocalArbiter
@@ -69,17 +69,18 @@ def assert_failover_works(cluster: Cluster) -> None:
     cluster.send(cluster.stands_by("n2", next_report_within_ms=LONG_DEADLINE_MS))
     response = cluster.call_api("doctor")
     assert response["outcome"] == "ok", response
-    cluster.send(cluster.report("n1", cause="release", for_ms=0, public_ips=()))
+    cluster.send(cluster.report("n1", for_ms=0, public_ips=()))
     assert cluster.send(cluster.keeps_claiming("n2", lost=())).error is None
     assert cluster.world.holder() == cluster.holder == "n2"
 
 
-def get_function_url_warning(cluster: Cluster) -> str:
-    """Return the warning of the agent's `doctor` about the function URL, or "" if it works."""
-    report = cluster.stands_by("n2").to_detail()
-    finding = check_function_url(settings(cluster), Keys(cluster, "n2"), {"report": report})
-    assert finding.level in ("ok", "warning")
-    return finding.message if finding.level == "warning" else ""
+def get_function_url_error(cluster: Cluster) -> str:
+    """Return the error that the agent's client gets from the function URL, or "" if it works."""
+    try:
+        send_report(cluster, cluster.stands_by("n2"))
+    except AwsError as error:
+        return f"{error.kind}: {error}"
+    return ""
 
 
 def terminate_without_event(cluster: Cluster, node: str) -> None:
@@ -151,24 +152,24 @@ def check_overlay_ip_move(setup: Setup) -> None:
 def check_node_reporting(setup: Setup) -> None:
     """Check that reports depend on the IAM condition key that names the instance.
 
-    Without the key, no node can report, the agent's `doctor` warns, and the address does not move.
+    Without the key, no node can report, the agent gets an error, and the address does not move.
     """
     if setup.assumption_holds:
-        assert not get_function_url_warning(setup.cluster)
+        assert not get_function_url_error(setup.cluster)
         assert_failover_works(setup.cluster)
         return
     with pytest.raises(ClientError, match="AccessDenied"):
         setup.cluster.put(setup.cluster.claims("n2"))
-    assert "does not accept reports: refused" in get_function_url_warning(setup.cluster)
+    assert "refused" in get_function_url_error(setup.cluster)
     assert setup.cluster.world.holder() == "n1"
 
 
-def build_function_url_check(expected_warning: str) -> Callable[[Setup], None]:
+def build_function_url_check(expected_error: str) -> Callable[[Setup], None]:
     """Build a scenario in which failover works via EventBridge even if the function URL fails."""
 
     def scenario(setup: Setup) -> None:
-        warning = get_function_url_warning(setup.cluster)
-        assert not warning if setup.assumption_holds else expected_warning in warning
+        error = get_function_url_error(setup.cluster)
+        assert not error if setup.assumption_holds else expected_error in error
         assert_failover_works(setup.cluster)
 
     return scenario
@@ -200,7 +201,7 @@ SCENARIOS: dict[str, Callable[[Setup], None]] = {
     "disassociate_is_idempotent": check_stale_association_removed,
     "route_changes_are_delayed": check_overlay_ip_move,
     "credentials_identify_instance": check_node_reporting,
-    "url_authorizes_nodes": build_function_url_check("the function URL does not accept reports"),
+    "url_authorizes_nodes": build_function_url_check("refused"),
     "url_identifies_instance": build_function_url_check("identity"),
     "widgets_receive_forms": check_dashboard_refresh,
 }

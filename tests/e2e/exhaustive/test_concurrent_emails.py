@@ -34,9 +34,10 @@ def test_zone_outage_of_40_clusters_stays_within_the_limit_and_loses_no_email(
             list(pool.map(stack.deliver, [each.stands_by("n2", lost=("n1",)) for each in clusters]))
     assert len(stack.emails) == 2 * len(SLOTS), "reports retry the postponed emails"
     # Some clusters fail over while no slot is free. Their moves do not wait for one.
-    for cluster in clusters[:6]:
-        local.deliver(cluster.keeps_claiming("n2"), 0)
-    local.wait(5)
+    for seconds in (1.7, 1.7, 1.6):  # A longer gap between claims would give n1 more time.
+        for cluster in clusters[:6]:
+            local.deliver(cluster.keeps_claiming("n2"), 0)
+        local.wait(seconds)
     assert all(stack.take_slots(len(SLOTS)))
     for cluster in clusters[:6]:
         stack.deliver(cluster.claims("n2", for_ms=5_000))

@@ -18,7 +18,7 @@ from eip_arbiter.decision import decide
 from eip_arbiter.decision.models import ClusterState, FailoverRequest, RequestOutcome, Update
 from eip_arbiter.health.models import CheckResult
 from eip_arbiter.reconciler.alerts import update_alerts
-from eip_contract.report import ReasonCode, RequestProgress
+from eip_contract.report import RequestProgress
 
 from tests.support.builders import N2, NOW, POLICY, address, snapshot
 from tests.support.noise import VARIANTS, Noise, rebuild, strip_text
@@ -28,7 +28,6 @@ from tests.unit.rules.scenarios import load_scenarios
 
 pytestmark = pytest.mark.nightly
 
-CODES = (None, *ReasonCode)
 WORDINGS = {**VARIANTS, "empty": ""}
 
 
@@ -62,7 +61,7 @@ def compute_decisions() -> dict[str, Any]:
 def test_rule_decisions_are_unchanged_by_noise(noise: Noise) -> None:
     kinds = {kind for kind, _ in get_baseline(compute_decisions).values()}
     assert kinds == {"Keep", "Update", "Grant", "Resume"}
-    assert_unchanged(compute_decisions, noise, *kinds, "RequestEnd", "ResourceState", "LastReport")
+    assert_unchanged(compute_decisions, noise, *kinds, "RequestEnd", "LastReport")
 
 
 def compute_request_ends() -> dict[str, Any]:
@@ -97,24 +96,24 @@ def list_example_clusters() -> Iterator[tuple[str, ClusterState, CheckResult]]:
         yield name, cluster.state, last_check
 
 
-def list_reason_clusters() -> Iterator[tuple[str, ClusterState, CheckResult]]:
-    """Yield each reason code in each situation in which a reason matters."""
-    for code, could_run in itertools.product(CODES, (False, None)):
-        reason: dict[str, Any] = {"could_run": could_run, "reason_code": code}
+def list_prediction_clusters() -> Iterator[tuple[str, ClusterState, CheckResult]]:
+    """Yield each result of the scheduler in each situation in which that result matters."""
+    for failed, could_run in itertools.product(("", "app"), (False, None)):
+        fields: dict[str, Any] = {"could_run": could_run, "failed_resource": failed}
         situations = {
-            "the only standby": (n1(ago_ms=35_000), n2(**LOST_N1, **reason)),
-            "one of two standbys": (n1(), n2(), n2(3, **reason)),
-            "the serving node": (n1(**reason), n2()),
-            "the stopped active node": (n1(state="stopped", **reason), n2(**reason)),
+            "the only standby": (n1(ago_ms=35_000), n2(**LOST_N1, **fields)),
+            "one of two standbys": (n1(), n2(), n2(3, **fields)),
+            "the serving node": (n1(**fields), n2()),
+            "the stopped active node": (n1(state="stopped", **fields), n2(**fields)),
         }
         for name, nodes in situations.items():
             state = snapshot(*nodes, at=address(changed_at_ms=NOW - 600_000))
-            yield f"{name}: {code}, could_run={could_run}", state, CheckResult()
+            yield f"{name}: {failed}, could_run={could_run}", state, CheckResult()
 
 
 def compute_problems() -> dict[str, Any]:
     results = {}
-    for name, state, last_check in (*list_example_clusters(), *list_reason_clusters()):
+    for name, state, last_check in (*list_example_clusters(), *list_prediction_clusters()):
         cluster = CHECKER.check_cluster(rebuild(state), last_check)
         commands = tuple(problem.command for problem in cluster.problems)
         results[name] = commands, strip_text(cluster.problems), strip_text(format_summary(cluster))
@@ -124,7 +123,7 @@ def compute_problems() -> dict[str, Any]:
 def test_problems_and_remediations_are_unchanged_by_noise(noise: Noise) -> None:
     commands = {each for found, *_ in get_baseline(compute_problems).values() for each in found}
     assert {"eip-arbiter failover web --to n2 --force", "eip-arbiter doctor web"} <= commands
-    assert_unchanged(compute_problems, noise, "ResourceState", "LastReport", "Problem")
+    assert_unchanged(compute_problems, noise, "LastReport", "Problem")
 
 
 def compute_alerts() -> dict[str, Any]:

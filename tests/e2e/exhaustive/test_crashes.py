@@ -99,6 +99,8 @@ def n2_keeps_claiming(cluster: Cluster) -> Iterator[TimedReport]:
     """Yield the claims that n2 repeats until it has the address, then a steady-state report."""
     yield 1, cluster.claims("n2")
     yield 11, cluster.claims("n2", for_ms=12_000)
+    for seconds in range(13, 16):  # After that gap, the holder has another 3 s to report.
+        yield 1, cluster.claims("n2", for_ms=1_000 * seconds)
     yield 1, cluster.runs("n2")
 
 
@@ -150,7 +152,7 @@ SCENARIOS = [
     Scenario("a dead holder", ("UpdateItem", *MOVE_CALLS), dead_holder, n2_keeps_claiming, "n2"),
     Scenario(
         "an unfinished move is resumed",
-        ("UpdateItem", *MOVE_CALLS),
+        ("UpdateItem", "UpdateItem", *MOVE_CALLS),  # A second write records the gap in the reports.
         unfinished_move,
         n2_keeps_claiming,
         "n2",
@@ -163,7 +165,7 @@ SCENARIOS = [
         "n1",
     ),
     Scenario(
-        "a split-brain is refused",
+        "a split-brain is recorded",
         ("UpdateItem", *HISTORY_CALLS),
         split_brain,
         n1_stays_active,

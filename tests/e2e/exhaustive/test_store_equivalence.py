@@ -9,6 +9,14 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+from eip_arbiter.decision.models import (
+    SHUTDOWN_STATES,
+    ClusterState,
+    FailoverRequest,
+    HistoryEntry,
+    Phase,
+)
+from eip_arbiter.ports import Store
 
 from tests.integration.store.both_stores import (
     NOW,
@@ -21,16 +29,7 @@ from tests.integration.store.both_stores import (
     list_report_versions,
     report,
 )
-from tests.simulation.product import (
-    SHUTDOWN_STATES,
-    ClusterState,
-    FailoverRequest,
-    HistoryEntry,
-    Phase,
-    Store,
-)
 from tests.support import builders
-from tests.support.builders import build_refusal
 from tests.support.writes import remove_nodes, write_members
 from tools.lab.emulator.cloud import AwsEmulator
 
@@ -164,7 +163,7 @@ class StorePair:
             changed_at_ms=self.at_ms,
             deadline_ms=self.at_ms + 9,
             rule=rng.choice(("R050", "R070")),
-            replies=rng.choice(({}, build_refusal(self._instance(1), self.at_ms))),
+            split_brain_claimant=rng.choice((None, self._instance(1))),
             request=rng.choice(
                 (None, FailoverRequest("o", self._instance(2), True, self.at_ms, NOW))
             ),

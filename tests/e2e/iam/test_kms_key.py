@@ -109,7 +109,7 @@ def test_failover_works_without_access_to_key_but_its_email_fails(
         monkeypatch.setitem(aws.context.policies, role, [p for p in policies if KEY not in str(p)])
     since = aws.journal.now()
 
-    cluster.send(cluster.report("n1", cause="release"))
+    cluster.send(cluster.report("n1"))
     cluster.send(cluster.claims("n2", lost=()))
     cluster.send(cluster.runs("n2"))
 

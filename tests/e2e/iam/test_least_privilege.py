@@ -117,7 +117,7 @@ def run_all_operations(aws: AwsEmulator, cluster: Cluster) -> None:
     cluster.send(cluster.keeps_claiming("n2", lost=()))
     cluster.send(cluster.completes("n2"))
     # Move the resource to n1 while EC2 throttles, so that the API function finishes the move.
-    cluster.send(cluster.report("n2", cause="release"))
+    cluster.send(cluster.report("n2"))
     throttling = aws.faults.set("throttle", principal="Arbitration", operation="AssociateAddress")
     cluster.send(cluster.keeps_claiming("n1", lost=()))
     throttling.clear()

@@ -11,7 +11,7 @@ from tests.support.iam.evaluator import Request, evaluate
 from tools.lab.emulator.cloud import AwsEmulator
 
 SOURCES = ("cli/src", "functions", "layers", "node_agent/src", "node_agent/packaging")
-TEXT_FILES = ("docs/runbook.md", "docs/operations.md", "node_agent/ocf/eip", "node_agent/man/*")
+TEXT_FILES = ("docs/runbook.md", "docs/operations.md", "node_agent/man/*")
 COMMAND = re.compile(r"\baws\s+([a-z][a-z0-9-]+)\s+([a-z][a-z0-9-]+)([^`\n]*)")
 READ_ONLY = re.compile(r":(Describe|Get|List|Filter|Receive|Detect|Lookup|Query|Scan|Simulate)")
 
@@ -28,7 +28,6 @@ ACTIONS = {
 
 PRINTED_BY = {
     "ec2.py:_parse_address": "queries.py:_list_passed_checks",
-    "break_glass.py:build_move_command": "break_glass.py:_format_steps",
 }
 """Maps a function that only builds a command to the function that adds the text around it."""
 
@@ -92,11 +91,11 @@ def test_operator_policy_allows_each_printed_command_or_text_names_permission(
             default = f"{service}:{operation.title().replace('-', '')}"
             actions = ACTIONS.get(f"{service} {operation}", [default])
             requests += [(location, Request(action, arn)) for action in actions]
-    # The search must find commands in an alarm, a page, an f-string and a list of arguments.
+    # The search must find commands in an alarm, a page, an f-string and a code block.
     assert {request.action for _, request in requests} >= {
         "sqs:ReceiveMessage",
         "lambda:InvokeFunction",
-        "ec2:DescribeAddresses",
+        "ec2:StartInstances",
         "ec2:ReplaceRoute",
     }
 

@@ -203,7 +203,7 @@ def test_cli_shows_clusters_and_denies_changes(
         result = run(*command.split())
         assert result.status == client.ExitCode.UNREACHABLE, (command, result)
         assert "OperatorPolicyArn" in result.err, command
-        assert "break-glass" not in result.err
+        assert "Arbiter unreachable" not in result.err
     assert take_snapshot(aws) == before
 
 

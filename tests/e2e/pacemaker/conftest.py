@@ -7,13 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.agent.doctor_runner import DoctorRunner
 from tests.support.agent.fake_commands import FakeCommands
-from tests.support.agent.fixtures import commands, node
 from tests.support.agent.offline_cluster import OfflineCluster
 from tests.support.prerequisites import require
-
-__all__ = ["commands", "node"]
 
 TOOLS = ("cibadmin", "crm_attribute", "crm_mon", "crm_resource", "crm_simulate", "crm_verify")
 SCHEMA_DIRECTORY = Path("/usr/share/pacemaker")
@@ -37,8 +33,8 @@ def _require_pacemaker() -> None:
 
 
 @pytest.fixture
-def doctor(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> DoctorRunner:
-    return DoctorRunner(tmp_path, monkeypatch)
+def commands(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeCommands:
+    return FakeCommands(tmp_path, monkeypatch)
 
 
 @pytest.fixture
@@ -64,8 +60,8 @@ def _skip_repeated_validation(
 ) -> None:
     """Keep the tools from validating the same CIB again, which takes two thirds of their time.
 
-    `cibadmin` and `crm_verify` always use the real schema. So does `crm_simulate`, unless it reads
-    its own output. An invalid CIB from a test or from the agent is therefore still rejected.
+    `cibadmin`, `crm_simulate` and `crm_verify` always use the real schema, so an invalid CIB from a
+    test or from the agent is still rejected.
     """
     wrappers = FakeCommands(tmp_path, monkeypatch)
     skip = f"export PCMK_schema_directory={permissive_schemas}"
@@ -73,6 +69,5 @@ def _skip_repeated_validation(
         "crm_attribute": f'case "$*" in *--query*) {skip} ;; esac',
         "crm_mon": skip,
         "crm_resource": skip,
-        "crm_simulate": f'case "$CIB_file" in */after-?.xml) {skip} ;; esac',
     }.items():
         wrappers.install(tool, f'{preamble}\nexec {shutil.which(tool)} "$@"')

@@ -47,7 +47,7 @@ SETTINGS = {
     "eip_agent_bus": "bus",
     "eip_agent_table": "table",
     "eip_agent_function_url": "none",
-    "eip_agent_settings": {"log_level": "debug"},
+    "eip_agent_settings": {"endpoints": "ipv4"},
     "eip_agent_pacemaker": False,
 }
 PREPARE = """
@@ -173,7 +173,7 @@ def test_role_installs_agent_and_second_run_changes_nothing(
     assert machine.run("systemctl", "is-enabled", "eip-agent").stdout == "enabled\n"
     settings = machine.run("cat", "/etc/eip-agent/eip-agent.conf").stdout
     assert "cluster_id = web\n" in settings
-    assert "log_level = debug\n" in settings
+    assert "endpoints = ipv4\n" in settings
 
 
 def test_copied_package_is_writable_only_by_root(machine: SystemdContainer) -> None:
@@ -203,7 +203,7 @@ def test_role_handles_each_exit_status_of_setup(
     machine: SystemdContainer, ansible: Path, check: bool
 ) -> None:
     setup_results = {
-        "active": (2, "pcs resource create"),
+        "active": (2, "Add the alert eip-agent."),
         "done": (0, "Any message."),
         "standby": (75, "Run it on n1."),
         "refused": (1, "n2 has no agent."),
@@ -214,12 +214,13 @@ def test_role_handles_each_exit_status_of_setup(
     }
     machine.path("/srv/hosts.json").write_text(json.dumps({"all": {"hosts": hosts}}))
     arguments = ["/srv/example/connect.yml", "--inventory", "/srv/hosts.json", *["--check"] * check]
-    output = run_ansible(machine, ansible, *arguments, status=2, settings={"eip_agent_with": "web"})
+    settings = {"eip_agent_allow_dummy": True}
+    output = run_ansible(machine, ansible, *arguments, status=2, settings=settings)
     recap = re.findall(r"^(\w+) +: .*changed=(\d).*failed=(\d)", output, re.MULTILINE)
     assert {name for name, changed, _ in recap if changed != "0"} == {"active"}
     assert {name for name, _, failed in recap if failed != "0"} == {"refused"}
-    called = "setup --with web" if check else "setup --yes --with web"
-    assert set(re.findall(r"called: ([\w -]+)", output)) == {"setup --with web", called}
+    called = "setup --allow-dummy" if check else "setup --yes --allow-dummy"
+    assert set(re.findall(r"called: ([\w -]+)", output)) == {"setup --allow-dummy", called}
     assert all(message in output for _, message in setup_results.values())
     real = machine.run("runuser", "-u", "nobody", "--", "eip-agent", *called.split(), check=False)
     assert "Only root" in real.stderr, "the real command must accept these options"

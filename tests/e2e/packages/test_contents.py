@@ -9,10 +9,12 @@ import re
 import shutil
 import stat
 import subprocess
-from dataclasses import astuple
+from dataclasses import astuple, fields
 from pathlib import Path
 
 import pytest
+from eip_agent.__main__ import build_parser
+from eip_agent.config import Settings
 
 from tests import ROOT
 from tests.e2e.packages.conftest import Packages, build_packages
@@ -30,14 +32,12 @@ EXPECTED_MODES = {
     "/usr/lib/eip-agent/metadata-guard": 0o755,
     "/usr/lib/eip-agent/eip_agent/__main__.py": 0o644,
     "/usr/lib/eip-agent/eip_contract/report.py": 0o644,
-    "/usr/lib/ocf/resource.d/eip-arbiter/eip": 0o755,
     "/usr/lib/systemd/system/eip-agent.service": 0o644,
     "/usr/lib/systemd/system/eip-metadata-guard.service": 0o644,
     "/usr/lib/systemd/system/nftables.service.d/eip-metadata-guard.conf": 0o644,
     "/usr/lib/sysusers.d/eip-agent.conf": 0o644,
     "/usr/share/doc/eip-agent/copyright": 0o644,
     "/usr/share/man/man5/eip-agent.conf.5.gz": 0o644,
-    "/usr/share/man/man7/ocf_eip-arbiter_eip.7.gz": 0o644,
     "/usr/share/man/man8/eip-agent.8.gz": 0o644,
 }
 
@@ -104,10 +104,10 @@ def test_packages_declare_dependencies_and_configuration_file(packages: Packages
         "/etc/eip-agent/eip-agent.conf\n"
     )
     assert read_output("rpm", "-qpc", packages.rpm) == "/etc/eip-agent/eip-agent.conf\n"
-    fields = read_output("dpkg-deb", "--field", packages.deb, "Version", "Architecture", "Depends")
-    assert "Version: 1.0.0" in fields
-    assert "Architecture: all" in fields
-    assert "python3 (>= 3.9)" in fields
+    control = read_output("dpkg-deb", "--field", packages.deb, "Version", "Architecture", "Depends")
+    assert "Version: 1.0.0" in control
+    assert "Architecture: all" in control
+    assert "python3 (>= 3.9)" in control
     assert "digests OK" in read_output("rpm", "-K", packages.rpm)
 
 
@@ -165,16 +165,26 @@ def test_man_pages_are_free_of_warnings(page: Path) -> None:
     assert (result.returncode, result.stderr) == (0, "")
 
 
-def test_man_pages_name_every_setting_and_parameter() -> None:
+def test_sample_configuration_and_man_page_define_exactly_the_settings() -> None:
+    settings = {field.name for field in fields(Settings)}
     sample = (ROOT / "node_agent/etc/eip-agent.conf").read_text()
-    settings = set(re.findall(r"^#?([a-z_]+) =", sample, re.MULTILINE))
+    assert set(re.findall(r"^#?([a-z_]+) =", sample, re.MULTILINE)) == settings
     page = (ROOT / "node_agent/man/eip-agent.conf.5").read_text()
-    assert settings
-    assert {name for name in settings if not re.search(rf"\b{name}\b", page)} == set()
-    agent = (ROOT / "node_agent/ocf/eip").read_text()
-    page = (ROOT / "node_agent/man/ocf_eip-arbiter_eip.7").read_text()
-    for parameter in re.findall(r'<parameter name="([^"]+)"', agent):
-        assert f".B {parameter}\n" in page
+    entries = " ".join(re.findall(r"^\.TP\n\.BR? (.*)", page, re.MULTILINE))
+    assert set(re.findall(r"[a-z][a-z_]+", entries)) == settings
+
+
+def test_man_page_defines_exactly_the_options_of_each_command(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    page = (ROOT / "node_agent/man/eip-agent.8").read_text().replace("\\-", "-")
+    commands = page.partition(".SH COMMANDS")[2].partition("\n.SH ")[0]
+    for section in commands.split("\n.SS ")[1:]:
+        with pytest.raises(SystemExit):
+            build_parser().parse_args([section.split()[0], "--help"])
+        options = re.findall(r"^  (--[a-z-]+)", capsys.readouterr().out, re.MULTILINE)
+        documented = re.findall(r"^\.TP\n\.B[IR]? (--[a-z-]+)", section, re.MULTILINE)
+        assert {*documented, "--config"} == set(options)
 
 
 def check_rpm_dependencies(package: Path, db_path: Path) -> str:

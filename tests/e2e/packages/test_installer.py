@@ -38,7 +38,7 @@ def step(event, arguments):
     if event in ("os.rename", "os.remove", "subprocess.Popen", "shutil.rmtree", "os.chmod"):
         name = str(arguments[0])
         if event == "shutil.rmtree" or "config.py" in name or name.endswith((
-            ".eip.new", "/eip", ".eip-agent.conf.new", "gone.service", "systemctl", "sh"
+            ".eip-agent.8.gz.new", ".eip-agent.conf.new", "gone.service", "systemctl", "sh"
         )):
             remaining -= 1
             if remaining == 0:
@@ -128,9 +128,9 @@ def test_installer_starts_agent_and_second_run_changes_nothing(machine: OverlayC
     output = assert_installs(machine, installer.build_installer(SETTINGS))
     assert output.splitlines()[-1].endswith("on the active node, run: eip-agent setup")
     assert machine.pop_systemctl_calls()[-2:] == ["enable eip-agent.service", RESTART]
-    assert "/usr/lib/ocf/resource.d/eip-arbiter/eip" in machine.path("/run/labeled").read_text()
+    assert "/usr/bin/eip-agent" in machine.path("/run/labeled").read_text()
     status = machine.run("runuser", "-u", "eip-agent", "eip-agent", "status", check=False)
-    assert "cannot query the agent" in status.stderr, (
+    assert "The agent is not running" in status.stdout, (
         "the agent's user must be able to read its files"
     )
     assert machine.run("id", "-Gn", "eip-agent").stdout.split() == ["eip-agent", "haclient"]
@@ -174,7 +174,7 @@ def test_installer_preserves_custom_lines_and_permissions_of_config(
 ) -> None:
     machine.fake_systemd()
     assert_installs(machine, installer.build_installer(SETTINGS))
-    config = "# mine\n[agent]\ncluster_id=web\nTable: table\n{}\n; comment\nlog_level = info\n{}"
+    config = "# mine\n[agent]\ncluster_id=web\nTable: table\n{}\n; comment\nendpoints = ipv4\n{}"
     machine.path(CONFIG).write_text(config.format("resources = a\n  b", "bus = old"))
     machine.run("sh", "-c", f"chgrp haclient {CONFIG}; chmod 640 {CONFIG}")
     machine.pop_systemctl_calls()
@@ -186,7 +186,7 @@ def test_installer_preserves_custom_lines_and_permissions_of_config(
 
 def test_invalid_or_malicious_setting_is_refused(machine: OverlayContainer) -> None:
     for invalid, error in (
-        ({"bus": "b\nunreachable_command = /bin/evil"}, "on one line"),
+        ({"bus": "b\nproxy = http://evil.example:3128"}, "on one line"),
         ({"bus": "'; touch /evil; '$(touch /evil)"}, "is not the name or the ARN"),
         ({"[other]": "x"}, "on one line"),
         ({"color": "red"}, "no such setting"),
@@ -359,19 +359,9 @@ def test_installer_contains_only_files_of_the_rpm_and_uninstall_script(packages:
     assert embedded - set(listed.stdout.split()) == {UNINSTALL}
 
 
-def test_uninstall_is_refused_while_resource_runs_and_keeps_settings(
-    machine: OverlayContainer,
-) -> None:
+def test_uninstall_stops_agent_and_keeps_only_settings(machine: OverlayContainer) -> None:
     machine.fake_systemd()
     assert_installs(machine, installer.build_installer(SETTINGS))
-    before = read_agent_files(machine)
-    state_file = machine.path("/run/resource-agents/eip-arbiter-eip.state")
-    state_file.parent.mkdir()
-    state_file.touch()
-    result = machine.run(UNINSTALL, check=False)
-    assert (result.returncode, read_agent_files(machine)) == (1, before)
-    assert "Move the resource to another node first" in result.stderr
-    state_file.unlink()
     machine.run(UNINSTALL)
     assert read_agent_files(machine) == {}
     assert "disable --now eip-agent.service" in " ".join(machine.pop_systemctl_calls())

@@ -52,12 +52,10 @@ def test_installed_agent_runs_with_system_python(
     machine.run("sed", "-i", *fill_in, "/etc/eip-agent/eip-agent.conf")
     result = machine.run("eip-agent", "status", check=False)
     assert result.returncode == 69, result.stderr
-    assert "cannot query the agent on /run/eip-agent/agent.sock" in result.stderr
-    assert (
-        "Run: systemctl enable --now eip-agent"
-        in machine.run("eip-agent", "doctor", check=False).stdout
-    )
-    assert machine.run("/usr/lib/ocf/resource.d/eip-arbiter/eip", "meta-data").stdout
+    assert "The agent is not running" in result.stdout
+    result = machine.run("eip-agent", "doctor", check=False)
+    assert (result.returncode, result.stderr) == (1, "")
+    assert "Run: systemctl status eip-agent" in result.stdout
     machine.run("/usr/lib/eip-agent/eip-agent-alert")
     groups = machine.run("id", "-Gn", "eip-agent").stdout.split()
     assert groups == ["eip-agent", "haclient"]
@@ -89,18 +87,15 @@ def test_user_is_created_without_systemd_sysusers(
     assert "haclient" in machine.run("id", "-Gn", "eip-agent").stdout
 
 
-def test_upgrade_keeps_settings_and_state_and_is_the_only_step_that_restarts(
+def test_upgrade_keeps_settings_and_is_the_only_step_that_restarts(
     machine: OverlayContainer, manager: str, packages: Packages, newer_packages: Packages
 ) -> None:
     machine.fake_systemd()
     install(machine, manager, packages)
     assert machine.pop_systemctl_calls() == ["daemon-reload"], "installation must not enable a unit"
     machine.path(CONFIG).write_text("[agent]\ncluster_id = mine\n")
-    machine.path("/var/lib/eip-agent").mkdir()
-    machine.path("/var/lib/eip-agent/last-known.json").write_text("7")
     install(machine, manager, newer_packages)
     assert "mine" in machine.path(CONFIG).read_text()
-    assert machine.path("/var/lib/eip-agent/last-known.json").read_text() == "7"
     assert machine.pop_systemctl_calls() == ["daemon-reload", "try-restart eip-agent.service"]
     remove(machine, manager)
     assert machine.pop_systemctl_calls() == [
@@ -110,28 +105,10 @@ def test_upgrade_keeps_settings_and_state_and_is_the_only_step_that_restarts(
     ]
 
 
-def test_removal_is_refused_while_resource_runs(
-    machine: OverlayContainer, manager: str, packages: Packages
-) -> None:
-    install(machine, manager, packages)
-    state_file = machine.path("/run/resource-agents/eip-arbiter-eip.state")
-    state_file.parent.mkdir()
-    state_file.touch()
-    command = REMOVE_COMMANDS[manager]
-    refused = machine.run(*command, check=False)
-    assert refused.returncode != 0
-    assert "Move the resource to another node first" in refused.stderr
-    machine.run("eip-agent", "status", "--help")
-    state_file.unlink()
-    machine.run(*command)
-
-
 def test_purge_leaves_only_the_user_account(
     machine: OverlayContainer, manager: str, packages: Packages
 ) -> None:
     install(machine, manager, packages)
-    machine.path("/var/lib/eip-agent").mkdir()
-    machine.path("/var/lib/eip-agent/last-known.json").write_text("7")
     machine.path("/run/eip-agent").mkdir()
     machine.run("eip-agent", "status", check=False)
     remove(machine, manager)
@@ -144,13 +121,10 @@ def test_purge_leaves_only_the_user_account(
     assert "eip-agent" not in machine.run("dpkg", "--audit").stdout
 
 
-def test_deb_removal_without_purge_keeps_settings_and_state(
+def test_deb_removal_without_purge_keeps_settings(
     machine: OverlayContainer, packages: Packages
 ) -> None:
     install(machine, "deb", packages)
-    machine.path("/var/lib/eip-agent").mkdir()
-    machine.path("/var/lib/eip-agent/last-known.json").write_text("7")
     machine.run(*DPKG, "--remove", "eip-agent")
     assert machine.path(CONFIG).exists()
-    assert machine.path("/var/lib/eip-agent/last-known.json").exists()
     assert not machine.path("/usr/bin/eip-agent").exists()

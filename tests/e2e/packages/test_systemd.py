@@ -8,9 +8,11 @@ from __future__ import annotations
 import json
 import os
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from typing import Any
 
 import pytest
+from eip_agent.snapshot import Task
 from eip_arbiter_cli import installer
 
 from tests import ROOT
@@ -20,6 +22,9 @@ from tools.lab.systemd_container import SYSTEMD, SystemdContainer, build_install
 
 pytestmark = pytest.mark.timeout(600)
 
+TABLE_TASK = Task.DYNAMODB.value
+LOCAL_TASKS = (Task.METADATA.value, Task.LINKS.value)
+"""The tasks that must work without AWS and without a cluster."""
 INSTANCE_METADATA = {
     "instance_id": "i-0aaaaaaaaaaaaaaa1",
     "account_id": "123456789012",
@@ -65,12 +70,26 @@ def get_unit_property(machine: SystemdContainer, name: str, unit: str = "eip-age
     return machine.run("systemctl", "show", "--value", "-p", name, unit).stdout.strip()
 
 
+def wait_for_status(
+    machine: SystemdContainer, condition: Callable[[dict[str, Any]], object]
+) -> dict[str, Any]:
+    """Return the output of `eip-agent status --json` as soon as it meets a condition."""
+    deadline = time.monotonic() + 120
+    while True:
+        output = machine.run("eip-agent", "status", "--json", check=False).stdout
+        status: dict[str, Any] = json.loads(output)
+        if condition(status):
+            return status
+        assert time.monotonic() < deadline, status
+        time.sleep(0.2)
+
+
 def test_boot_does_not_wait_for_unreachable_metadata_service(
     machine: SystemdContainer,
 ) -> None:
     assert get_unit_property(machine, "ActiveState", "multi-user.target") == "active"
     assert get_unit_property(machine, "ActiveState") == "active"
-    assert "reading the instance identity" in get_unit_property(machine, "StatusText")
+    wait_for_status(machine, lambda status: "identity" in " ".join(status.get("problems", ())))
     assert get_unit_property(machine, "ActiveState", "eip-metadata-guard") == "active"
     assert "skuid" in machine.run("nft", "list", "ruleset").stdout
 
@@ -107,10 +126,10 @@ def test_pacemaker_shared_memory_survives_agent_restart(
 def test_failures_are_logged_to_journal_with_warning_priority(machine: SystemdContainer) -> None:
     for _ in range(100):
         warnings = machine.run("journalctl", "-u", "eip-agent", "-p", "warning", "-o", "cat").stdout
-        if "read_instance_identity" in warnings:
+        if "identity" in warnings:
             break
         time.sleep(0.2)
-    assert "Operation failed  operation=read_instance_identity" in warnings
+    assert "Cannot read the instance's identity" in warnings
     assert "<4>" not in warnings
 
 
@@ -131,18 +150,39 @@ def test_agent_reports_within_the_unit_sandbox(machine: SystemdContainer) -> Non
     machine.run("ip", "address", "add", "169.254.169.254/32", "dev", "lo")
     serve = ["python3", "/srv/input/imds.py", "--metadata", "/srv/input/metadata.json"]
     machine.run("systemd-run", "--unit=metadata", *serve)
-    for _ in range(400):
-        if get_unit_property(machine, "StatusText").startswith("reporting as"):
-            break
-        time.sleep(0.2)
+    status = wait_for_status(
+        machine,
+        lambda status: any(each.startswith(TABLE_TASK) for each in status.get("problems", ())),
+    )
     assert get_unit_property(machine, "NRestarts") == "0"
-    status = json.loads(machine.run("eip-agent", "status", "--json").stdout)
-    assert status["metadata"] == "ok"
-    assert status["cache_writes"] == "ok"
-    assert status["report"]["instance_id"] == INSTANCE_METADATA["instance_id"]
+    assert status["instance_id"] == INSTANCE_METADATA["instance_id"]
+    assert not any(each.startswith(LOCAL_TASKS) for each in status["problems"]), status
     log = machine.run("journalctl", "-u", "eip-agent", "-o", "cat").stdout
-    assert "Corosync library unavailable" not in log
+    assert "Reporting a change" in log
     assert "Traceback" not in log
+
+
+def test_alert_agent_can_write_to_the_pipe_which_survives_a_restart(
+    machine: SystemdContainer,
+) -> None:
+    pipe, as_pacemaker = "/run/eip-agent/alerts", ("runuser", "-u", "hacluster", "-g", "haclient")
+    before = machine.run("stat", "--format=%F %i", pipe).stdout
+    assert before.startswith("fifo")
+    machine.run("systemctl", "stop", "eip-agent")
+    assert machine.run("stat", "--format=%F %i", pipe).stdout == before
+    for _ in range(2):  # The alert agent must also finish while nothing reads the pipe.
+        machine.run(*as_pacemaker, "--", "test", "-w", pipe)
+        assert machine.run(*as_pacemaker, "--", "/usr/lib/eip-agent/eip-agent-alert").stderr == ""
+        machine.run("systemctl", "start", "eip-agent")
+
+
+def test_doctor_warns_if_the_agent_would_not_start_at_boot(machine: SystemdContainer) -> None:
+    for action, level in (("disable", "warning"), ("enable", "ok")):
+        machine.run("systemctl", action, "eip-agent")
+        doctor = ("env", "RES_OPTIONS=timeout:1 attempts:1", "eip-agent", "doctor", "--json")
+        output = machine.run(*doctor, check=False, seconds=300).stdout
+        levels = {each["check"]: each["level"] for each in json.loads(output)["findings"]}
+        assert levels["Start at boot"] == level
 
 
 def test_upgrade_restarts_agent_and_purge_stops_it(machine: SystemdContainer) -> None:

@@ -1,59 +1,46 @@
-"""Tests that compare several complete simulation runs of the same seed."""
+"""Tests that compare several runs of the same plan."""
 
 from __future__ import annotations
 
-import json
 import os
 import subprocess
 import sys
-from collections.abc import Callable
+from typing import Any
 
 import pytest
 
 from tests import ROOT
-from tests.simulation.product import Membership, membership
-from tests.simulation.setups import Setup, make_setup, make_unverified_setup
-from tests.simulation.world import run
+from tests.e2e.exhaustive.test_control_plane_noise import assert_unchanged
+from tests.simulation.episodes import run
+from tests.simulation.faults import Fault
+from tests.simulation.plans import Plan, make_plan
+from tests.support.noise import VARIANTS, Noise
 
 pytestmark = [pytest.mark.nightly, pytest.mark.timeout(600)]
 
 
-def test_seed_has_the_same_timeline_in_another_process() -> None:
+@pytest.mark.parametrize("hash_seed", ["1", "2"])
+def test_seed_has_the_same_timeline_in_another_process(hash_seed: str) -> None:
     """A run must not depend on earlier runs in the process, or on how sets are iterated."""
-    expected = run(make_setup(7), keep_timeline=True).timeline
-    script = (
-        "from tests.simulation.setups import make_setup; from tests.simulation.world import run; "
-        "import json; print(json.dumps(run(make_setup(7), keep_timeline=True).timeline))"
+    environment = os.environ | {
+        "PYTHONHASHSEED": hash_seed,
+        "PYTHONPATH": os.pathsep.join(sys.path),
+    }
+    command = [sys.executable, "-m", "tests.simulation", "--first", "1", "--timeline"]
+    output = subprocess.check_output(command, env=environment, cwd=ROOT, text=True)
+    assert output.splitlines()[1:] == run(make_plan(1), keep_timeline=True).timeline
+
+
+def compute_outcomes() -> dict[str, Any]:
+    episodes = (
+        (Fault("switchover", seconds=20, node=1),),
+        (Fault("ban", node=1), Fault("power_loss", 5, 50)),
     )
-    for hash_seed in ("1", "2"):
-        environment = {
-            **os.environ,
-            "PYTHONHASHSEED": hash_seed,
-            "PYTHONPATH": os.pathsep.join(sys.path),
-        }
-        output = subprocess.check_output([sys.executable, "-c", script], env=environment, cwd=ROOT)
-        assert json.loads(output) == expected
+    result = run(Plan(episodes=episodes))
+    return {"run": (result.outcomes, result.violations, result.simulated_seconds)}
 
 
-def has_new_instance_during_failover(setup: Setup) -> bool:
-    """Return True if an instance with a new node name boots just before the active node fails."""
-    first, last = setup.faults[0], setup.faults[-1]
-    has_a_new_name = setup.unverified == (f"n{setup.sizes[0] + 1}",)
-    return has_a_new_name and last.kind == "holder_dies" and last.at - first.at < 20.0
-
-
-def has_only_a_cloned_cluster(setup: Setup) -> bool:
-    return len(setup.unverified) == 2 and {f.kind for f in setup.faults} == {"unverified_instance"}
-
-
-@pytest.mark.parametrize("kind", [has_new_instance_during_failover, has_only_a_cloned_cluster])
-def test_unverified_instance_gets_the_ip_only_if_membership_tracking_is_disabled(
-    kind: Callable[[Setup], bool], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    setups = filter(kind, map(make_unverified_setup, range(1, 600)))
-    with monkeypatch.context() as in_standby_mode:
-        in_standby_mode.setattr(membership, "update_membership", lambda *_: Membership())
-        harmful = next(
-            each for each in setups if "grant_goes_to_member" in str(run(each).violations)
-        )
-    assert not run(harmful).violations
+@pytest.mark.parametrize("variant", ["random", "completed request"])
+def test_outcomes_do_not_depend_on_the_text_of_messages(variant: str) -> None:
+    records = "RequestProgress", "RequestEnd", "Grant", "HistoryEntry", "Problem"
+    assert_unchanged(compute_outcomes, Noise(VARIANTS[variant]), *records)

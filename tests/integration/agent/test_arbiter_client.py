@@ -1,15 +1,11 @@
-"""The arbiter client's calls to DynamoDB and EventBridge, and their errors."""
+"""The arbiter client's calls to DynamoDB, EventBridge and the function URL, and their errors."""
 
 from __future__ import annotations
 
 import pytest
-from eip_agent.arbiter_client import AwsArbiterClient
-from eip_agent.aws.client import AwsClock
 from eip_agent.aws.http import AwsError
-from eip_agent.aws.imds import CredentialCache, ImdsClient
 
-from tests.support.agent.builders import report
-from tests.support.agent.fake_node import KEYS, ME, FakeNode, build_client_settings
+from tests.support.agent.fake_node import PEER, FakeNode, build_arbiter_client, build_report
 
 
 @pytest.mark.parametrize(
@@ -20,39 +16,33 @@ def test_failed_read_raises_the_matching_error_kind(
     node: FakeNode, behavior: str, kind: str
 ) -> None:
     node.region.behavior = behavior
-    client = AwsArbiterClient(
-        build_client_settings(node), CredentialCache(ImdsClient(node.url), KEYS), AwsClock()
-    )
+    client = build_arbiter_client(node)
     with pytest.raises(AwsError) as caught:
-        client.get_status(consistent=False)
+        client.get_status()
     assert caught.value.kind == kind
     node.region.behavior = "ok"
-    status = client.get_status(consistent=True)
-    assert status is not None
-    assert node.region.reads[-1]
+    assert client.get_status().addresses["eip"].holder == PEER
 
 
-def test_status_is_none_for_an_unknown_cluster(node: FakeNode) -> None:
+def test_error_for_an_unknown_cluster_names_the_tag(node: FakeNode) -> None:
     node.region.cluster_exists = False
-    client = AwsArbiterClient(
-        build_client_settings(node), CredentialCache(ImdsClient(node.url), KEYS), AwsClock()
-    )
-    assert client.get_status(consistent=False) is None
+    with pytest.raises(AwsError, match="eip-arbiter:cluster=c"):
+        build_arbiter_client(node).get_status()
 
 
 def test_report_arrives_unchanged_via_eventbridge(node: FakeNode) -> None:
-    credentials = CredentialCache(ImdsClient(node.url), KEYS)
-    source = f"eip-arbiter.node/arn:aws:ec2:eu-central-1:123456789012:instance/{ME}"
-    AwsArbiterClient(build_client_settings(node), credentials, AwsClock()).put_report(
-        source, report()
-    )
-    assert node.region.reports == [report()]
+    build_arbiter_client(node).put_event(build_report())
+    assert node.region.reports == [build_report()]
 
 
-def test_put_report_raises_when_eventbridge_rejects_the_entry(node: FakeNode) -> None:
+def test_report_arrives_unchanged_via_the_url_which_returns_the_state(node: FakeNode) -> None:
+    status = build_arbiter_client(node).call_function(build_report())
+    assert node.region.function_url_reports == [build_report()]
+    assert status is not None
+    assert status.addresses["eip"].holder == PEER
+
+
+def test_put_event_raises_when_eventbridge_rejects_the_entry(node: FakeNode) -> None:
     node.region.behavior = "reject"
-    client = AwsArbiterClient(
-        build_client_settings(node), CredentialCache(ImdsClient(node.url), KEYS), AwsClock()
-    )
     with pytest.raises(AwsError, match="InternalFailure"):
-        client.put_report("x", report())
+        build_arbiter_client(node).put_event(build_report())

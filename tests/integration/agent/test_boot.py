@@ -5,13 +5,14 @@ from __future__ import annotations
 import os
 import signal
 import socket
-import subprocess
-import sys
 from typing import TYPE_CHECKING
+
+import pytest
 
 from tests.support.agent.fake_node import ROOT, FakeNode, wait_until
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
     from pathlib import Path
 
 
@@ -28,6 +29,9 @@ class Systemd:
         self._socket.bind(self.path)
         self._socket.setblocking(False)
 
+    def close(self) -> None:
+        self._socket.close()
+
     def count(self, text: str) -> int:
         """Return how many times the message has been received."""
         try:
@@ -37,27 +41,24 @@ class Systemd:
             return self.messages.count(text)
 
 
-def start(node: FakeNode, systemd: Systemd) -> subprocess.Popen[bytes]:
-    environment = node.environment() | {"NOTIFY_SOCKET": systemd.path, "WATCHDOG_USEC": "20000000"}
-    with (node.folder / "agent.log").open("ab") as log:
-        node.process = subprocess.Popen(
-            [sys.executable, "-m", "eip_agent", "run", "--config", str(node.config)],
-            env=environment,
-            stdout=log,
-            stderr=log,
-        )
-    return node.process
+@pytest.fixture
+def systemd(node: FakeNode) -> Iterator[Systemd]:
+    fake = Systemd(node.folder)
+    node.extra_environment["NOTIFY_SOCKET"] = fake.path
+    yield fake
+    fake.close()
 
 
 def test_agent_is_ready_before_imds_responds_and_reports_afterward(
-    node: FakeNode, tmp_path: Path
+    node: FakeNode, systemd: Systemd
 ) -> None:
-    systemd = Systemd(tmp_path)
     node.region.metadata_up = False
-    start(node, systemd)
+    node.spawn()
     wait_until(lambda: systemd.count("READY=1"), "the agent is ready")
     wait_until(lambda: systemd.count("WATCHDOG=1") >= 2, "the agent pings the watchdog")
-    assert not node.socket.exists()
+    status = node.run_command("status")
+    assert status.returncode == 1
+    assert "Problem: cannot read the instance's identity" in status.stdout
     node.region.metadata_up = True
     wait_until(lambda: node.region.reports, "the agent reports")
     pings = systemd.count("WATCHDOG=1")
@@ -65,23 +66,28 @@ def test_agent_is_ready_before_imds_responds_and_reports_afterward(
     assert systemd.count("READY=1") == 1
 
 
-def test_agent_stops_on_sigterm_while_it_waits_for_imds(node: FakeNode, tmp_path: Path) -> None:
-    systemd = Systemd(tmp_path)
+def test_agent_stops_on_sigterm_while_it_waits_for_imds(node: FakeNode, systemd: Systemd) -> None:
     node.region.metadata_up = False
-    process = start(node, systemd)
+    node.spawn()
     wait_until(lambda: systemd.count("READY=1"), "the agent is ready")
-    process.send_signal(signal.SIGTERM)
-    assert process.wait(10) == 0
+    # For systemd, a daemon that ends because of SIGTERM has exited cleanly.
+    assert node.stop() == -signal.SIGTERM
 
 
 def test_agent_exits_before_it_is_ready_if_settings_are_invalid(
-    node: FakeNode, tmp_path: Path
+    node: FakeNode, systemd: Systemd
 ) -> None:
-    systemd = Systemd(tmp_path)
     node.write_config(bus="")
-    process = start(node, systemd)
-    assert process.wait(10) == os.EX_CONFIG
+    assert node.run_command("run").returncode == os.EX_CONFIG
     assert not systemd.count("READY=1")
+
+
+def test_agent_without_pacemaker_reports_that_the_node_is_offline(node: FakeNode) -> None:
+    node.write_cluster(state="offline")
+    node.start()
+    report = node.region.reports[-1]
+    assert (report.pacemaker.state, report.resources["eip"].state) == ("offline", "unknown")
+    assert report.resources["eip"].is_presumed_stopped
 
 
 def test_unit_is_ordered_before_the_cluster_stack_without_dependencies() -> None:

@@ -36,21 +36,21 @@ def test_sample_configuration_is_valid_with_the_three_required_settings() -> Non
 def test_all_errors_are_reported_in_one_message(tmp_path: Path) -> None:
     text = "[agent]\nendpoints = x\ndomain = x\nfoo = 1\n[bar]\n"
     with pytest.raises(SettingsError) as caught:
-        load(tmp_path, text, EIP_AGENT_SOCKET="relative")
+        load(tmp_path, text, EIP_AGENT_RUN_DIR="relative")
     for name in ("cluster_id", "bus", "table", "endpoints", "domain", "foo", "bar"):
         assert name in str(caught.value)
-    assert "socket: 'relative' is not an absolute path" in str(caught.value)
+    assert "run_dir: 'relative' is not an absolute path" in str(caught.value)
 
 
 def test_environment_overrides_the_file(tmp_path: Path) -> None:
     settings = load(
         tmp_path,
-        MINIMAL_CONFIG + "log_level = error\n",
-        EIP_AGENT_LOG_LEVEL="debug",
+        MINIMAL_CONFIG + "endpoints = ipv4\n",
+        EIP_AGENT_ENDPOINTS="dualstack",
         EIP_AGENT_RESOURCES="eip, web",
         AWS_EC2_METADATA_SERVICE_ENDPOINT="http://127.0.0.1:9",
     )
-    assert (settings.log_level, settings.resources) == ("debug", ("eip", "web"))
+    assert (settings.endpoints, settings.resources) == ("dualstack", ("eip", "web"))
     assert settings.metadata_endpoint == "http://127.0.0.1:9"
 
 
@@ -85,10 +85,10 @@ def test_service_endpoints_come_from_the_file_or_from_aws_variables(tmp_path: Pa
         ("metadata_endpoint = 169.254.169.254", "metadata_endpoint: '169.254.169.254' is not"),
         ("resources = a b a", "resources: 'a' is listed more than once"),
         ("resources =", "resources: found 0 names, expected 1 to "),
-        ("socket = run/x", "socket: 'run/x' is not an absolute path"),
-        (f"socket = /{'x' * 120}", "xx' is longer than 107 bytes"),
-        ("state_dir = var", "state_dir: 'var' is not an absolute path"),
-        ("unreachable_command = mail 'x", 'unreachable_command: "mail \'x" is not a command'),
+        ("resources = a/b", "resources: 'a/b' is not 1 to 64 letters"),
+        ("node_name = ../x", "node_name: '../x' is not 1 to 64 letters"),
+        ("run_dir = run/x", "run_dir: 'run/x' is not an absolute path"),
+        ("run_dir =", "run_dir: must not be empty"),
     ],
 )
 def test_error_names_the_setting_and_its_value(tmp_path: Path, line: str, message: str) -> None:
@@ -98,24 +98,6 @@ def test_error_names_the_setting_and_its_value(tmp_path: Path, line: str, messag
         load(tmp_path, "\n".join([*lines, line]))
     assert message in str(caught.value)
     assert ": required" not in str(caught.value), "an invalid setting is not also missing"
-
-
-@pytest.mark.parametrize(
-    "line",
-    [
-        "endpoint_url = ftp://x",
-        "endpoints = ipv6",
-        "domain = nowhere",
-        "resources =",
-        "resources = a a",
-        "resources = a/b",
-        "node_name = ../x",
-        f"socket = /{'x' * 120}",
-    ],
-)
-def test_invalid_or_conflicting_settings_are_rejected(tmp_path: Path, line: str) -> None:
-    with pytest.raises(SettingsError):
-        load(tmp_path, f"{MINIMAL_CONFIG}{line}\n")
 
 
 def test_invalid_configuration_exits_with_a_status_that_prevents_a_restart(tmp_path: Path) -> None:

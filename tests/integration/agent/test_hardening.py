@@ -1,19 +1,15 @@
-"""Side effects of the unit's sandbox, and protection against shell injection."""
+"""Side effects of the unit's sandbox, and what the agent's code may import and run."""
 
 from __future__ import annotations
 
 import ast
-import os
-import shlex
 import subprocess
 import sys
-from pathlib import Path
 from typing import Any
 
 from tests.support.agent.fake_node import ROOT, FakeNode
 
 UNIT = ROOT / "node_agent/systemd/eip-agent.service"
-ALERT_AGENT = ROOT / "node_agent/alert/eip-agent-alert"
 
 
 def test_unit_does_not_remove_pacemaker_shared_memory() -> None:
@@ -26,24 +22,9 @@ def test_unit_does_not_remove_pacemaker_shared_memory() -> None:
     assert not [line for line in lines if line.startswith(("RemoveIPC=", "DynamicUser="))]
 
 
-def test_alert_agent_does_not_execute_alert_variables(tmp_path: Path) -> None:
-    marker_file = tmp_path / "trap"
-    injection = f"$(touch {marker_file});`touch {marker_file}`'\"; touch {marker_file}; #"
-    names = ("recipient", "node", "desc", "rsc", "task", "kind")
-    result = subprocess.run(
-        [ALERT_AGENT],
-        env={"PATH": os.defpath} | {f"CRM_alert_{name}": injection for name in names},
-        capture_output=True,
-        check=False,
-        timeout=20,
-    )
-    assert (result.returncode, result.stderr) == (0, b"")
-    assert not marker_file.exists()
-
-
 def test_agent_code_never_starts_a_shell() -> None:
     calls = []
-    files = [*(ROOT / "node_agent/src").rglob("*.py"), ROOT / "node_agent/ocf/eip"]
+    files = list((ROOT / "node_agent/src").rglob("*.py"))
     for path in files:
         for call in ast.walk(ast.parse(path.read_text())):
             if isinstance(call, ast.Call):
@@ -62,12 +43,38 @@ def _find_unsafe_call(call: ast.Call) -> list[Any]:
 
 def test_agent_starts_when_ctypes_cannot_be_imported(node: FakeNode) -> None:
     """On RHEL 8, an old libffi makes `import ctypes` fail under MemoryDenyWriteExecute."""
-    (node.folder / "stubs").mkdir()
-    (node.folder / "stubs" / "ctypes.py").write_text("raise MemoryError\n")
-    wrapper = node.folder / "python"
-    path = f"PYTHONPATH={shlex.quote(str(node.folder))}/stubs:$PYTHONPATH"
-    wrapper.write_text(f'#!/bin/sh\n{path} exec {shlex.quote(sys.executable)} "$@"\n')
-    wrapper.chmod(0o755)
-    node.python = str(wrapper)
+    (node.folder / "ctypes.py").write_text("raise MemoryError\n")
     node.start()
-    assert node.run_action("monitor").returncode == 7
+    assert "Traceback" not in node.log()
+
+
+def test_daemon_imports_no_third_party_modules_large_modules_or_other_commands(
+    node: FakeNode,
+) -> None:
+    code = (
+        "import sys, eip_agent.__main__\n"
+        "eip_agent.__main__.build_parser()\n"
+        "unwanted = 'botocore', 'boto3', 'urllib3', 'asyncio', 'pathlib', 'doctor', 'setup'\n"
+        "print([name for name in sys.modules if any(each in name for each in unwanted)])"
+    )
+    # With -S, the packages of the tests' environment cannot import anything at startup.
+    command = [sys.executable, "-S", "-c", code]
+    assert subprocess.check_output(command, env=node.environment(), text=True, timeout=60) == "[]\n"
+
+
+def test_scripts_and_docs_do_not_use_the_shared_temporary_directory() -> None:
+    directories = (
+        "examples/ansible",
+        "examples/cluster",
+        "node_agent",
+        "tools/acceptance/on_node",
+        "docs",
+    )
+    result = subprocess.run(
+        ["grep", "-rInE", "^[^#]*/tmp\\b", *directories, "README.md"],
+        cwd=ROOT,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert (result.returncode, result.stdout) == (1, "")

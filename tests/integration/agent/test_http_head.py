@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 import pytest
 from eip_agent.aws.http import HttpConnection
-from eip_agent.system import HttpHeadReader
+from eip_agent.aws.http_head import HttpHeadReader
 
 EARLY_HINTS = b"HTTP/1.1 103 Early Hints\r\nLink: </a.css>\r\n\r\n"
 SUCCESSES = {

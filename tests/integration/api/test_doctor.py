@@ -12,14 +12,10 @@ from eip_arbiter.api.queries import DRY_RUN_CUTOFF_MS
 from eip_arbiter.aws.clients import EC2_CONFIG
 from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.config import EC2_CONNECT_SECONDS, EC2_READ_SECONDS
-from eip_contract.report import Duplicate, ReasonCode
 
-from tests.support.builders import resource
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
-
-RUNNING = resource(1, {"state": "started"}, for_ms=0)
 
 
 class TestDoctor:
@@ -37,22 +33,23 @@ class TestDoctor:
         cluster.settle_on_n1()
         cluster.send(cluster.runs("n1"))
         cluster.send(cluster.stands_by("n2"))
-        since = aws.journal.now()
+        before, since = cluster.table(), aws.journal.now()
         response = cluster.call_api("doctor")
         assert response["outcome"] == "ok", response
-        takeover, *messages = [check["message"] for check in response["checks"]]
+        messages = [check["message"] for check in response["checks"]]
         address_label = f"{cluster.public_ip} (eip)"
-        assert f"{address_label} moves to n2" in takeover
         assert messages[:2] == [
             f"n1 has {address_label} and runs eip.",
-            f"n2 could take over {address_label}: the EC2 dry run succeeded.",
+            f"n2 could run the service and get {address_label}: the EC2 dry run succeeded.",
         ]
-        assert messages[2].startswith("Membership is not verified yet")
-        assert messages[3].startswith("A second stack could take ")
+        assert messages[2].startswith("Quorum and fencing after a failure")
+        assert messages[3].startswith("Membership is not verified yet")
+        assert messages[4].startswith("A second stack could take ")
         assert (
-            response["message"] == f"{cluster.id} is ok: eip runs on n1, and a failover would work."
+            response["message"]
+            == f"{cluster.id} is ok: eip runs on n1, and a standby node is ready."
         )
-        assert cluster.moves(since) == []
+        assert (cluster.table(), cluster.moves(since)) == (before, [])
 
     def test_reports_a_dry_run_that_ec2_refuses(
         self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
@@ -100,7 +97,7 @@ class TestDoctor:
         local.settle_on_n1(cluster)
         refusal: dict[str, Any] = {"code": "UnauthorizedOperation", "status": 403}
         aws.faults.set("error", principal="local", operation="AssociateAddress", **refusal)
-        local.deliver(cluster.report("n1", cause="release"))
+        local.deliver(cluster.report("n1"))
         local.deliver(cluster.claims("n2", lost=()))
         expected = f"EC2 refused to move {cluster.public_ip} to n2: UnauthorizedOperation."
         assert expected in self.find_failed_checks(local, cluster)["down"]
@@ -110,11 +107,11 @@ class TestDoctor:
     ) -> None:
         cluster = new_cluster(3)
         local.settle_on_n1(cluster)
-        ban = {"could_run": False, "reason_code": ReasonCode.BANNED_BY_CONSTRAINT}
-        local.deliver(cluster.stands_by("n3", next_node="n2", **ban))
+        local.deliver(cluster.stands_by("n3", could_run=False))
         response = local.query("doctor", cluster)
         assert response["outcome"] == "ok"
-        assert "n3 cannot run eip." in [check["message"] for check in response["checks"]]
+        expected = "n3 is not eligible: Pacemaker would not run eip on n3."
+        assert expected in [check["message"] for check in response["checks"]]
 
 
 class TestWithoutEc2:
@@ -179,42 +176,3 @@ class TestWithoutEc2:
         assert (
             response["message"] == "Some EC2 checks did not complete: the dry runs took too long."
         )
-
-
-def test_missing_promotion_order_is_a_warning_and_not_a_problem(
-    cluster: Cluster, local: LocalArbiter
-) -> None:
-    local.settle_on_n1(cluster)
-    unordered = replace(RUNNING, starts_before_promotion=True)
-    local.deliver(cluster.runs("n1", resources={"eip": unordered}))
-    local.deliver(cluster.stands_by("n2"))
-    response = local.query("doctor", cluster)
-    assert [warning["code"] for warning in response["warnings"]] == ["starts_before_promotion"]
-    assert response["outcome"] == "ok"
-
-
-def test_doctor_asks_for_setup_until_the_merge_settings_exist(
-    cluster: Cluster, local: LocalArbiter
-) -> None:
-    local.settle_on_n1(cluster)
-    state = replace(RUNNING, lacks_merge_settings=True)
-    local.deliver(cluster.runs("n1", resources={"eip": state}))
-    local.deliver(cluster.stands_by("n2"))
-    response = local.query("doctor", cluster)
-    assert [warning["code"] for warning in response["warnings"]] == ["lacks_merge_settings"]
-    assert response["outcome"] == "ok"
-    local.deliver(cluster.runs("n1"))
-    assert not local.query("doctor", cluster)["warnings"]
-
-
-def test_duplicate_and_inherited_block_from_one_agent_fail_the_doctor(
-    cluster: Cluster, local: LocalArbiter
-) -> None:
-    local.settle_on_n1(cluster)
-    duplicate = Duplicate("app", ("n1", "n2"), is_blocked=True)
-    state = replace(RUNNING, duplicate=duplicate, inherits_block="app")
-    local.deliver(cluster.runs("n1", resources={"eip": state}))
-    local.deliver(cluster.stands_by("n2"))
-    response = local.query("doctor", cluster)
-    assert [each["kind"] for each in response["problems"]] == ["multiple-active", "inherited-block"]
-    assert response["outcome"] == "problems"

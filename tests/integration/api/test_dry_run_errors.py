@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 
@@ -13,13 +12,11 @@ from eip_arbiter.api.requests import RefusedError
 from eip_arbiter.aws.clients import EC2_CONFIG
 from eip_arbiter.aws.ec2 import ElasticIpProvider
 from eip_arbiter.ports import Ec2Error
-from eip_contract.reply import EC2_DENIED, Reply
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter, client
 from tests.support.local_reconciler import LocalReconciler
 from tests.support.moves import ASSOCIATE
-from tests.support.writes import write_address
 from tools.lab.emulator.cloud import AwsEmulator
 
 INCONCLUSIVE: dict[str, dict[str, Any]] = {
@@ -73,28 +70,6 @@ def test_check_does_not_blame_a_standby_node_for_an_inconclusive_dry_run(
     local_reconciler.send_heartbeats()
     fail_dry_runs(aws, INCONCLUSIVE[fault])
     assert local_reconciler.run_once(1) == {"clusters": 1, "not_ready": 0}
-
-
-@pytest.mark.parametrize("fault", ["throttled", "connection reset"])
-def test_check_keeps_a_denial_and_completes_when_its_dry_run_is_inconclusive(
-    aws: AwsEmulator, local_reconciler: LocalReconciler, fault: str
-) -> None:
-    """The denial of n1 is lifted only if EC2 really refuses the active node and accepts n1."""
-    cluster, local = local_reconciler.cluster, local_reconciler.local
-    claim = local.time_out_n1(cluster)
-    fail_dry_runs(aws, {"mode": "error", "code": "UnauthorizedOperation", "status": 403}, times=2)
-    local.deliver(claim)
-    local.deliver(cluster.stands_by("n1", claim=1))
-    denied = replace(
-        cluster.address, replies={cluster.instance("n1"): Reply(EC2_DENIED, 2**40, 1, local.now_ms)}
-    )
-    assert denied.is_denied
-    write_address(local.arbiter.store, cluster.snapshot, denied)
-    fail_dry_runs(aws, INCONCLUSIVE[fault], times=1)
-
-    assert local_reconciler.run_once(0.1)["clusters"] == 1
-
-    assert cluster.address.replies[cluster.instance("n1")].reason == EC2_DENIED
 
 
 @pytest.mark.parametrize(

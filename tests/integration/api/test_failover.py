@@ -10,7 +10,8 @@ from typing import Any
 import pytest
 from eip_arbiter.api.requests import RefusalCode, RefusedError
 from eip_arbiter.decision.transition import MAX_ENDED_REQUESTS
-from eip_contract.report import MissingService, ResourceState
+from eip_contract.report import ResourceState
+from eip_contract.service import ServiceInstance, ServiceStatus
 
 from tests import ROOT
 from tests.support.cluster_driver import Cluster
@@ -173,7 +174,7 @@ class TestRequestIds:
         assert web.item() == before
 
 
-WITHOUT_NGINX = ResourceState("started", 0, missing_service=MissingService("nginx", "failed"))
+WITHOUT_NGINX = ServiceStatus((ServiceInstance("n1", "failed", "nginx"),))
 
 
 @pytest.mark.parametrize(
@@ -184,7 +185,7 @@ WITHOUT_NGINX = ResourceState("started", 0, missing_service=MissingService("ngin
         pytest.param({"state": "failed"}, {}, 0, id="resource failed"),
         pytest.param({"state": "stopped"}, {}, 0, id="resource stopped"),
         pytest.param({"state": "unknown"}, {}, 0, id="resource state unknown"),
-        pytest.param({"resources": {"eip": WITHOUT_NGINX}}, {}, 0, id="service failed"),
+        pytest.param({"service": WITHOUT_NGINX}, {}, 0, id="service failed"),
         pytest.param({"lost": ("n2",)}, {"lost": ("n1",)}, 0, id="partition"),
     ],
 )
@@ -252,22 +253,11 @@ class TestResourceGroup:
         assert {a.holder for a in group.snapshot.addresses.values()} == {group.instance("n2")}
 
 
-@pytest.mark.parametrize("action", ["switchover", "failover"])
-def test_dry_run_warns_while_any_node_reports_a_missing_promotion_order(
-    web: Cluster, local: LocalArbiter, action: str
-) -> None:
-    unordered = ResourceState("started", 0, starts_before_promotion=True)
-    local.deliver(web.runs("n1", resources={"eip": unordered}))
-    (warning,) = local.request_failover(web, action=action, dry_run=True)["warnings"]
-    assert (warning["code"], warning["resource"]) == ("starts_before_promotion", "eip")
-    local.deliver(web.runs("n1"))
-    assert local.request_failover(web, action=action, dry_run=True)["warnings"] == []
-
-
 @pytest.mark.parametrize("force", [False, True])
 def test_dry_run_warns_if_the_target_has_lost_an_active_node_that_is_not_off(
     web: Cluster, local: LocalArbiter, force: bool
 ) -> None:
+    assert local.request_failover(web, force=force, dry_run=True)["warnings"] == []
     local.deliver(web.stands_by("n2", lost=("n1",)))
     (warning,) = local.request_failover(web, force=force, dry_run=True)["warnings"]
     assert warning["code"] == "not_powered_off"
@@ -280,6 +270,6 @@ def test_running_service_is_not_moved_until_another_node_is_fenced(
     local.deliver(web.stands_by("n2", fencing={"n3": "pending"}))
     with pytest.raises(RefusedError, match="fenced n3"):
         local.request_failover(web, force=force, dry_run=True)
-    for fencing in ({"n3": "fenced"}, {"n1": "pending"}):
+    for fencing in ({"n3": "down"}, {"n1": "pending"}):
         local.deliver(web.stands_by("n2", fencing=fencing))
         assert local.request_failover(web, force=force, dry_run=True)["outcome"] == "would-move"

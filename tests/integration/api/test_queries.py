@@ -1,16 +1,13 @@
-"""Tests for `history` and for `doctor`'s failover plan, via Lambda and in the test process."""
+"""Tests for `history`, via Lambda and in the test process."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from datetime import datetime
-from typing import Any
 
 import pytest
 from eip_arbiter.api.requests import RefusedError
 from eip_arbiter.decision.models import HistoryEntry
 from eip_arbiter.text import format_time, format_timestamp
-from eip_contract.report import ResourceState
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
@@ -70,71 +67,3 @@ class TestHistory:
     def test_history_of_an_unknown_cluster_is_refused(self, local: LocalArbiter) -> None:
         with pytest.raises(RefusedError, match="unknown cluster 'nowhere'"):
             local.dispatch({"action": "history", "cluster": "nowhere"})
-
-
-class TestPlan:
-    def plan(self, local: LocalArbiter, cluster: Cluster) -> dict[str, Any]:
-        (address,) = local.query("doctor", cluster)["failovers"]
-        return dict(address)
-
-    def test_plan_for_the_active_node_predicts_the_failover_and_changes_nothing(
-        self, aws: AwsEmulator, cluster: Cluster
-    ) -> None:
-        cluster.settle_on_n1()
-        cluster.send(cluster.runs("n1", for_ms=0))
-        cluster.send(cluster.stands_by("n2"))
-        before, since = cluster.table(), aws.journal.now()
-        response = cluster.call_api("doctor")
-        (address,) = response["failovers"]
-        assert (address["from"], address["to"], address["rule"]) == ("n1", "n2", "R070")
-        moves = f"{cluster.public_ip} (eip) moves to n2"
-        assert address["message"] == f"If n1 fails now, {moves}; Pacemaker starts eip on n2."
-        assert address["reasons"] == []
-        assert cluster.table() == before
-        assert cluster.moves(since) == []
-
-    def test_plan_matches_the_actual_failover(self, cluster: Cluster, local: LocalArbiter) -> None:
-        local.settle_on_n1(cluster)
-        planned = self.plan(local, cluster)
-        local.deliver(local.time_out_n1(cluster))
-        assert (planned["to"], planned["rule"]) == (cluster.holder, cluster.address.rule)
-        assert cluster.holder == "n2"
-
-    def test_plan_gives_the_reason_when_no_node_can_take_over(
-        self, cluster: Cluster, local: LocalArbiter
-    ) -> None:
-        local.settle_on_n1(cluster)
-        resources = {"eip": ResourceState("stopped", 0, could_run=False)}
-        local.deliver(cluster.stands_by("n2", health_failures=("disk full",), resources=resources))
-        address = self.plan(local, cluster)
-        assert (address["to"], address["rule"]) == (None, "R999")
-        assert address["reasons"] == ["n2 is unhealthy: its agent reports “disk full”"]
-
-    def test_plan_excludes_a_standby_node_that_a_peer_just_lost(
-        self, cluster: Cluster, local: LocalArbiter
-    ) -> None:
-        local.settle_on_n1(cluster)
-        local.deliver(cluster.runs("n1", lost=("n2",)), after_seconds=3)  # n1 lost contact 2 s ago.
-        address = self.plan(local, cluster)
-        lost = "n2 has not reported since n1 lost contact with it"
-        assert (address["to"], address["reasons"]) == (None, [lost])
-
-    def test_plan_warns_when_the_ec2_dry_run_failed(
-        self, cluster: Cluster, local: LocalArbiter
-    ) -> None:
-        local.settle_on_n1(cluster)
-        local.deliver(cluster.stands_by("n2"))
-        reason = "n2 cannot get the floating IP: an EC2 dry run failed with UnauthorizedOperation"
-        cluster.aws.faults.set(
-            "error", operation="AssociateAddress", code="UnauthorizedOperation", status=403
-        )
-        address = self.plan(local, cluster)
-        assert (address["to"], address["reasons"]) == ("n2", [reason])
-        assert f"moves to n2, but {reason}; " in address["message"]
-
-    def test_plan_chooses_the_standby_node_with_the_lower_instance_id(
-        self, new_cluster: Callable[..., Cluster], local: LocalArbiter
-    ) -> None:
-        cluster = new_cluster(3)
-        local.settle_on_n1(cluster)
-        assert self.plan(local, cluster)["to"] == min("n2", "n3", key=cluster.instance)

@@ -60,7 +60,7 @@ def test_misspelled_dry_run_field_is_refused_and_moves_nothing(
         ("silence", {"minutes": 1}, "by, cluster, end, minutes, problem, reason, until"),
         ("cancel", {}, "by, cluster, reason, request, resource"),
         ("remove-node", {"node": "n2"}, "by, cluster, node, reason"),
-        ("leave", {}, "by, cluster, dry_run, gone, reason"),
+        ("leave", {}, "by, cluster, dry_run, reason"),
     ],
 )
 def test_action_refuses_unknown_fields(

@@ -21,7 +21,7 @@ def test_report_fails_and_becomes_a_dead_letter_if_the_table_is_unavailable(
     aws: AwsEmulator, cluster: Cluster, mode: Mode
 ) -> None:
     cluster.settle_on_n1()
-    cluster.send(cluster.report("n1", cause="release"))
+    cluster.send(cluster.report("n1"))
     before, since = cluster.item(), aws.journal.now()
     aws.faults.set(mode, principal="Arbitration", service="dynamodb")
     event = cluster.put(cluster.claims("n2", lost=()))
@@ -72,8 +72,7 @@ def test_failover_request_is_refused_with_the_reason_if_the_table_is_unavailable
     fault = aws.faults.set("throttle", principal="Api", service="dynamodb")
     reason = assert_refused(cluster.call_api("failover", target="n2"))
     assert reason.startswith("cannot read the cluster state: ")
-    assert "; nothing was done. " in reason
-    assert reason.endswith("sudo eip-agent break-glass")
+    assert "; nothing was done" in reason
     assert "ThrottlingException" in reason
     fault.clear()
     assert (cluster.world.holder(), cluster.address.request) == ("n1", None)

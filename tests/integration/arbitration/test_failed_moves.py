@@ -67,7 +67,7 @@ def test_function_logs_the_failed_move_before_its_timeout_if_ec2_does_not_respon
     cluster.settle_on_n1()
     aws.faults.set("slow", principal="Arbitration", service="dynamodb", seconds=0.5, times=2)
     aws.faults.set("blackhole", principal="Arbitration", service="ec2", operation="A*")
-    cluster.send(cluster.report("n1", cause="release", for_ms=0, public_ips=(cluster.public_ip,)))
+    cluster.send(cluster.report("n1", for_ms=0, public_ips=(cluster.public_ip,)))
     invocation = cluster.send(cluster.claims("n2", lost=()))
     assert invocation.error is None
     assert "Move failed; will retry: ReadTimeoutError" in messages(invocation)
@@ -139,7 +139,7 @@ def test_denied_move_is_logged_counted_and_resumed_later(
     fault = inject_associate_fault(
         "error", principal="Arbitration", code="UnauthorizedOperation", status=403
     )
-    cluster.send(cluster.report("n1", cause="release"))
+    cluster.send(cluster.report("n1"))
     granted = cluster.send(cluster.claims("n2", lost=()))
     assert granted.error is None
     assert rules(granted) == ["R061"]
@@ -178,7 +178,8 @@ def test_move_is_repeated_after_a_lost_response_and_the_address_moves_once(
     after_the_deadline(local)
     local.clear_records()
     local.deliver(cluster.claims("n2"))
-    assert local.calls.made == ["UpdateItem", "UpdateItem", ASSOCIATE, "UpdateItem"]
+    # The report follows a gap, so storing it takes two calls.
+    assert local.calls.made == [*["UpdateItem"] * 3, ASSOCIATE, "UpdateItem"]
     assert cluster.address.phase is Phase.SETTLED
     assert cluster.address.association_id == cluster.moves()[-1].association_id
     assert moved_once_to(cluster, "n2", since)
@@ -200,7 +201,7 @@ def test_two_addresses_move_together_to_separate_private_ips(
     )
     local.deliver(cluster.stands_by("n2", resources=resource_states("stopped")))
     since = aws.journal.now()
-    local.deliver(cluster.report("n1", cause="release", resources=resource_states("stopped")))
+    local.deliver(cluster.report("n1", resources=resource_states("stopped")))
     local.deliver(
         cluster.claims(
             "n2", lost=(), resources=resource_states("starting"), pending_claims=awaiting

@@ -133,7 +133,7 @@ def test_stalled_invocation_does_not_call_ec2_close_to_the_move_deadline(
     The move starts from an operator's request, because that function has enough time left for the
     call. Only the deadline of the move can prevent it.
     """
-    local.deliver(cluster.stands_by("n1", cause="release"))
+    local.deliver(cluster.stands_by("n1"))
     # Store the claim without a decision, so that the API function makes the grant.
     local.run_and_crash(after=1, what=lambda: local.deliver(cluster.keeps_claiming("n2", lost=())))
     stalls = [4.0]
@@ -154,7 +154,7 @@ def test_stalled_invocation_does_not_call_ec2_close_to_the_move_deadline(
 def test_claim_that_arrives_after_a_newer_report_does_not_move_the_ip(
     cluster: Cluster, local: LocalArbiter
 ) -> None:
-    local.deliver(cluster.stands_by("n1", cause="release"))
+    local.deliver(cluster.stands_by("n1"))
     older_claim = cluster.claims("n2", lost=())
     local.deliver(cluster.stands_by("n2"))
     with contextlib.suppress(ReportRejected):

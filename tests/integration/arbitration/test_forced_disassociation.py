@@ -234,7 +234,7 @@ def test_error_of_the_first_attempt_does_not_prevent_forced_disassociation(
 def test_retries_once_a_minute_alternate_between_both_kinds_of_attempt(
     cluster: Cluster, local: LocalArbiter, offset_seconds: int
 ) -> None:
-    """If no agent reports, only the reconciler retries, always at the same second of a minute."""
+    """The kind of attempt must not depend on the time, because retries can be periodic."""
 
     class FailingProvider(OutageProvider):
         def disassociate(self, association_id: str) -> None:
@@ -248,8 +248,7 @@ def test_retries_once_a_minute_alternate_between_both_kinds_of_attempt(
     local.wait(offset_seconds)
     totals = []
     for _ in range(4):
-        local.wait(60)
-        local.arbiter.reconcile(cluster.snapshot)
+        local.deliver(cluster.claims("n2"), after_seconds=60)
         totals.append(ec2.taken_off)
     assert totals == [1, 1, 2, 2]
 

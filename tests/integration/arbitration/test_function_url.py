@@ -8,10 +8,10 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_agent.arbiter_client import AwsArbiterClient, parse_status_response
+from eip_agent.arbiter import AwsArbiterClient, _parse_status
 from eip_agent.aws.client import FUNCTION_TIMEOUT_SECONDS, AwsClock, Credentials, ServiceClient
-from eip_agent.aws.errors import ErrorCode
 from eip_agent.aws.http import AwsError
+from eip_agent.aws.imds import Identity
 from eip_agent.config import Settings
 from eip_arbiter.arbitration.handler import ArbitrationHandler
 from eip_contract.report import SCHEMA_VERSION, NodeReport
@@ -47,7 +47,11 @@ def call_url(cluster: Cluster, body: Mapping[str, Any], principal: str) -> dict[
 def send_report(cluster: Cluster, report: NodeReport) -> ClusterStatus:
     """Send a report as the agent does, and return the cluster status from the response."""
     node = next(n for n in cluster.world.nodes.values() if n.instance_id == report.instance_id)
-    exchange = AwsArbiterClient(settings(cluster), Keys(cluster, node.principal), AwsClock())
+    aws, zone = cluster.aws, report.availability_zone
+    identity = Identity(node.instance_id, aws.region, zone, aws.account_id, "aws", "amazonaws.com")
+    exchange = AwsArbiterClient(
+        settings(cluster), identity, Keys(cluster, node.principal), AwsClock()
+    )
     status = exchange.call_function(report)
     assert status is not None
     return status
@@ -67,7 +71,7 @@ def test_response_contains_the_stored_state(cluster: Cluster) -> None:
 def test_response_to_a_claim_contains_the_grant_while_eventbridge_is_down(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     cluster.aws.faults.set("blackhole", service="events")
-    send_report(cluster, cluster.report("n1", cause="release", for_ms=0))
+    send_report(cluster, cluster.report("n1", for_ms=0))
     address = send_report(cluster, cluster.claims("n2", lost=())).addresses["eip"]
     assert (address.holder, address.phase) == (cluster.instance("n2"), "settled")
     assert cluster.world.holder() == "n2"
@@ -82,7 +86,7 @@ def test_agent_waits_for_the_response_as_long_as_the_function_may_run(
     )
     cluster.settle_on_n1()
     cluster.aws.faults.set("slow", operation="AssociateAddress", seconds=2)
-    send_report(cluster, cluster.report("n1", cause="release", for_ms=0))
+    send_report(cluster, cluster.report("n1", for_ms=0))
     assert send_report(cluster, cluster.claims("n2", lost=())).addresses["eip"].phase == "settled"
 
 
@@ -133,11 +137,11 @@ def test_stale_report_is_rejected_as_superseded(cluster: Cluster) -> None:
     cluster.send(cluster.stands_by("n2", incarnation=3, seq=7))
     with pytest.raises(AwsError, match=r"stale .* is not newer than 3\.7") as raised:
         call_url(cluster, cluster.claims("n2", incarnation=2, seq=99).to_detail(), "n2")
-    assert raised.value.code is ErrorCode.REPORT_SUPERSEDED
+    assert raised.value.code == "stale"
 
 
 def test_agent_reads_no_status_from_an_empty_response() -> None:
-    assert parse_status_response({}) is None
+    assert _parse_status({}) is None
 
 
 def test_flood_is_rejected_without_an_aws_call(cluster: Cluster, local: LocalArbiter) -> None:

@@ -166,7 +166,8 @@ def test_replacement_with_the_same_name_takes_over_and_the_old_node_is_removed(
     local.deliver(replace(cluster.claims("n3"), node_name="n2"))
     assert set(cluster.snapshot.nodes) == {cluster.instance("n1"), cluster.instance("n3")}
     assert local.telemetry.get_labels("decided") == ["registered", "removed"]
-    local.deliver(replace(cluster.claims("n3", for_ms=4_000), node_name="n2"), after_seconds=4)
+    for for_ms in (2_000, 4_000):
+        local.deliver(replace(cluster.claims("n3", for_ms=for_ms), node_name="n2"), after_seconds=2)
     assert cluster.world.holder() == "n3"
     status = local.call_api({"action": "status", "cluster": cluster.id})
     assert status["addresses"][0]["active_node"] == "n2"

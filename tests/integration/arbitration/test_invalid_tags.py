@@ -48,12 +48,6 @@ def test_invalid_interface_boolean_and_resource_tags_are_reported() -> None:
         "tag eip-arbiter:interface is 'eni-gone', which is not attached to the instance"
         " (using eni-a)"
     )
-    for value in ("true", "Yes", "1", "no", "FALSE", "0", ""):
-        assert validate_address_tags({"eip-arbiter:require-address": value}) == ""
-    typo_error = validate_address_tags({"eip-arbiter:require-address": "ture"})
-    assert (
-        typo_error == "tag eip-arbiter:require-address is 'ture', which is neither true nor false"
-    )
     assert "not a valid resource name" in validate_address_tags({"eip-arbiter:resource": "a b"})
 
 
@@ -107,25 +101,6 @@ class TestAddressTags:
         local_reconciler.send_heartbeats()
         local_reconciler.run_once(1)
         assert local_reconciler.problems == ""
-
-    def test_require_address_tag_is_stored(
-        self, ec2: Any, local_reconciler: LocalReconciler, cluster: Cluster
-    ) -> None:
-        assert not cluster.address.require_address
-        tag(ec2, allocation_id(cluster), "require-address", "true")
-        local_reconciler.send_heartbeats()
-        local_reconciler.run_once()
-        assert cluster.address.require_address
-
-    def test_invalid_require_address_tag_is_reported_and_keeps_the_stored_value(
-        self, ec2: Any, local_reconciler: LocalReconciler, cluster: Cluster
-    ) -> None:
-        for value in ("true", "ture"):
-            tag(ec2, allocation_id(cluster), "require-address", value)
-            local_reconciler.send_heartbeats()
-            local_reconciler.run_once(1)
-            assert cluster.address.require_address
-        assert "eip-arbiter:require-address is 'ture'" in local_reconciler.problems
 
     def test_first_report_is_rejected_with_the_reason_if_the_index_tag_is_invalid(
         self, ec2: Any, cluster: Cluster, local: LocalArbiter
@@ -215,7 +190,7 @@ class TestNodeTags:
         local.deliver(cluster.runs("n1", incarnation=2), after_seconds=10)
         assert (cluster.holder, cluster.address.private_ip_index) == ("n1", 1)
         # The wait resets the Describe backoff that began when n2 registered.
-        local.deliver(cluster.stands_by("n1", incarnation=2, cause="release"), after_seconds=600)
+        local.deliver(cluster.stands_by("n1", incarnation=2), after_seconds=600)
         ec2.unassign_private_ip_addresses(
             NetworkInterfaceId=n1.interface_id, PrivateIpAddresses=[secondary_ip]
         )

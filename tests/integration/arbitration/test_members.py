@@ -11,7 +11,6 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_contract.reply import UNVERIFIED
 from eip_contract.report import ResourceState
 
 from tests.support.cluster_driver import Cluster
@@ -31,7 +30,7 @@ def cluster(new_cluster: Callable[..., Cluster], local: LocalArbiter) -> Cluster
 def n3_claims(cluster: Cluster, local: LocalArbiter, seconds: int, **overrides: Any) -> None:
     """Send one claim per second from n3, which acts as a clone of n2 that cannot reach n1."""
     for second in range(seconds):
-        resources = {"eip": ResourceState("starting", 1000 * second, claim=0)}
+        resources = {"eip": ResourceState("starting", 1000 * second)}
         report = cluster.claims("n3", resources=resources, corosync_cluster="drill", **overrides)
         local.deliver(replace(report, node_name="n2"), after_seconds=1)
 
@@ -50,7 +49,7 @@ def test_unverified_instance_is_refused_and_the_standby_node_gets_the_address(
         terminate(cluster, local, "n1")
     n3_claims(cluster, local, 14)
     assert cluster.address.term == 1
-    assert cluster.address.replies[cluster.instance("n3")].reason == UNVERIFIED
+    assert cluster.instance("n3") not in cluster.snapshot.verified_nodes
     for second in range(5):
         local.deliver(cluster.claims("n2", for_ms=1000 * second), after_seconds=1)
     assert cluster.world.holder() == "n2"
@@ -134,7 +133,7 @@ def test_unconfirmed_node_is_refused_while_a_standby_node_has_not_seen_it(
     local.deliver(cluster.stands_by("n1"))
     n3_claims(cluster, local, 5, peers=(cluster.instance("n1"),))
     doctor = local.call_api({"action": "doctor", "cluster": cluster.id})
-    assert "no member has confirmed that" in str(doctor["failovers"][0]["reasons"])
+    assert "no member has confirmed that" in str(doctor["problems"])
     local.deliver(cluster.claims("n2", lost=()))
     assert (cluster.world.holder(), cluster.address.term) == ("n2", 2)
 
@@ -235,7 +234,7 @@ def test_removed_node_that_remembers_its_peers_does_not_get_the_address(
     local.wait(600)
     n3_claims(cluster, local, 14, peers=(cluster.instance("n1"), cluster.instance("n2")))
     assert cluster.address.term == 1
-    assert cluster.address.replies[n3].reason == UNVERIFIED
+    assert n3 not in cluster.snapshot.verified_nodes
 
 
 def test_removed_node_is_admitted_only_when_a_member_currently_sees_it(
@@ -273,32 +272,3 @@ def test_reporting_instance_that_was_joined_by_mistake_is_removed_by_name(
     response = local.call_api({"action": "remove-node", "cluster": cluster.id, "node": "n3"})
     assert response["instance_id"] == cluster.instance("n3")
     assert cluster.instance("n3") not in cluster.snapshot.nodes
-
-
-def test_member_missing_from_the_active_nodes_list_is_a_problem_but_stays_a_member(
-    cluster: Cluster, local: LocalArbiter
-) -> None:
-    def list_commands() -> list[str]:
-        problems = local.query("status", cluster)["problems"]
-        return [item["command"] for item in problems if item["kind"] == "former-node"]
-
-    n2, n3 = cluster.instance("n2"), cluster.instance("n3")
-    local.deliver(cluster.stands_by("n3"))
-    local.deliver(cluster.stands_by("n2", peers=(n3,), unconfigured=(n3,)))
-    assert not list_commands()
-    local.deliver(cluster.runs("n1", unconfigured=(n2,)))
-    (command,) = list_commands()
-    assert f"remove-node {cluster.id} {n2}" in command
-    assert n2 in cluster.snapshot.membership.members
-    local.call_api({"action": "remove-node", "cluster": cluster.id, "node": n2})
-    assert not list_commands()
-
-
-def test_former_node_that_stopped_reporting_raises_only_one_alert(
-    cluster: Cluster, local: LocalArbiter
-) -> None:
-    local.wait(600)
-    local.deliver(cluster.runs("n1", unconfigured=(cluster.instance("n2"),)))
-    problems = local.query("status", cluster)["problems"]
-    assert "node" in [item["kind"] for item in problems]
-    assert [item["kind"] for item in problems if not item["cause"]] == ["former-node"]

@@ -57,7 +57,7 @@ def test_move_is_published_once_after_it_settles(
 ) -> None:
     cluster.settle_on_n1()
     since = aws.journal.now()
-    cluster.send(cluster.report("n1", cause="release", for_ms=0, public_ips=(cluster.public_ip,)))
+    cluster.send(cluster.report("n1", for_ms=0, public_ips=(cluster.public_ip,)))
     cluster.send(cluster.claims("n2", lost=()))
     cluster.send(cluster.runs("n2"))
     (moved,) = published_details(bus, cluster)
@@ -92,7 +92,7 @@ def test_move_is_published_even_if_the_ec2_response_was_lost(
 ) -> None:
     publishing_arbiter.settle_on_n1(cluster)
     aws.faults.set("lost_reply", principal="local", operation="AssociateAddress", times=2)
-    publishing_arbiter.deliver(cluster.report("n1", cause="release"))
+    publishing_arbiter.deliver(cluster.report("n1"))
     publishing_arbiter.deliver(cluster.claims("n2", lost=()))
     publishing_arbiter.deliver(cluster.claims("n2", lost=()), after_seconds=11)
     (moved,) = published_details(bus, cluster, "Address Moved")
@@ -105,7 +105,7 @@ class TestEventBusUnavailable:
     ) -> None:
         cluster.settle_on_n1()
         aws.faults.set("throttle", principal="Arbitration", operation="PutEvents")
-        cluster.send(cluster.report("n1", cause="release"))
+        cluster.send(cluster.report("n1"))
         granted = cluster.send(cluster.claims("n2", lost=()))
         assert (granted.error, cluster.world.holder()) == (None, "n2")
         assert cluster.address.phase.value == "settled"
@@ -126,7 +126,7 @@ class TestEventBusUnavailable:
     ) -> None:
         cluster.settle_on_n1()
         aws.faults.set("blackhole", principal="Arbitration", operation="PutEvents")
-        cluster.send(cluster.report("n1", cause="release"))
+        cluster.send(cluster.report("n1"))
         granted = cluster.send(cluster.claims("n2", lost=()))
         assert (granted.error, cluster.world.holder()) == (None, "n2")
 
@@ -140,7 +140,7 @@ class TestEventBusUnavailable:
         local.settle_on_n1(cluster)
         local.arbiter = replace(local.arbiter, notifier=local.build_notifier(aws))
         monkeypatch.setattr("eip_arbiter.aws.notifier.SOURCE", "aws.ec2")
-        local.deliver(cluster.report("n1", cause="release"))
+        local.deliver(cluster.report("n1"))
         local.deliver(cluster.claims("n2", lost=()))
         assert cluster.world.holder() == "n2"
         assert "EventsLost" in local.telemetry.get_labels("count")

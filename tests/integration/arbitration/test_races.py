@@ -97,9 +97,10 @@ def test_concurrent_claims_of_different_nodes_result_in_one_grant(
     cluster = new_cluster(nodes=1 + claimants)
     local.settle_on_n1(cluster)
     nodes = [f"n{number}" for number in range(2, 2 + claimants)]
-    for node in nodes:
-        local.deliver(cluster.claims(node), after_seconds=0.01)
-    local.wait(local.arbiter.policy.challenge_timeout_ms / 1000)
+    for _ in range(2):  # A gap of more than 2 s between claims would give n1 more time.
+        for node in nodes:
+            local.deliver(cluster.claims(node), after_seconds=0.01)
+        local.wait(local.arbiter.policy.challenge_timeout_ms / 2000)
     since = aws.journal.now()
 
     def claim(node: str) -> Callable[[Arbiter], object]:
@@ -136,7 +137,7 @@ def test_concurrent_lambda_invocations_with_claims_make_one_move(
     aws: AwsEmulator, cluster: Cluster
 ) -> None:
     cluster.settle_on_n1()
-    cluster.send(cluster.report("n1", cause="release"))
+    cluster.send(cluster.report("n1"))
     since = aws.journal.now()
     events = [cluster.put(cluster.claims("n2", lost=())) for _ in range(4)]
     invocations = [cluster.invocations.of_event(event)[0] for event in events]

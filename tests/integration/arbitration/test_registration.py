@@ -346,11 +346,11 @@ def test_another_node_can_claim_the_address_after_a_failed_move_times_out(
 ) -> None:
     local.settle_on_n1(cluster)
     refused = aws.faults.set("error", principal="local", operation="AssociateAddress", status=500)
-    local.deliver(cluster.stands_by("n1", cause="release", for_ms=0))
+    local.deliver(cluster.stands_by("n1", for_ms=0))
     local.deliver(cluster.claims("n2", lost=()))
     assert (cluster.holder, cluster.address.phase) == ("n2", Phase.MOVING)
     refused.clear()
-    local.deliver(cluster.stands_by("n2", cause="release", for_ms=0), after_seconds=1)
+    local.deliver(cluster.stands_by("n2", for_ms=0), after_seconds=1)
     local.deliver(cluster.claims("n1", lost=()), after_seconds=1)
     assert cluster.holder == "n2", "the move in progress has not reached its deadline"
     local.clear_records()

@@ -38,7 +38,7 @@ def planned_stop(cluster: Cluster) -> Iterator[SentReport]:
     """Yield the reports of a planned move from n1 to n2, in which n2 receives no status."""
     yield 0, cluster.stands_by("n2")
     yield 1, cluster.runs("n1")
-    yield 3, cluster.stands_by("n1", cause="release", for_ms=0)
+    yield 3, cluster.stands_by("n1", for_ms=0)
     for second in range(4, 30):
         yield second, cluster.claims("n2", lost=(), for_ms=1_000 * (second - 4))
         if second % 10 == 0:
@@ -106,7 +106,7 @@ def test_address_moves_once_when_eventbridge_duplicates_and_reorders_reports(
     since = aws.journal.now()
     tampering = aws.events.tamper(duplicate=0.5, delay_seconds=(0.0, 1.0), seed=5)
     sent = [
-        cluster.put(cluster.stands_by("n1", cause="release", for_ms=0)),
+        cluster.put(cluster.stands_by("n1", for_ms=0)),
         *(cluster.put(cluster.claims("n2", lost=())) for _ in range(5)),
         cluster.put(cluster.stands_by("n1")),
     ]

@@ -65,7 +65,7 @@ def test_move_waits_if_the_previous_node_could_have_restarted_without_reporting(
 ) -> None:
     local.deliver(throttled_cluster.stands_by("n2"))
     event_at_ms = local.now_ms
-    local.wait(60)
+    local.deliver(throttled_cluster.stands_by("n2"), after_seconds=60)
     local.arbiter.on_instance_state(throttled_cluster.instance("n1"), ec2_state, event_at_ms)
     assert throttled_cluster.world.holder() == location
     local.deliver(throttled_cluster.claims("n2"))

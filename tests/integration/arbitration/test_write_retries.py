@@ -85,7 +85,7 @@ class TestOneLostResponse:
         local.settle_on_n1(cluster)
         local.deliver(cluster.claims("n2", lost=()))
         drop_responses()
-        release = cluster.report("n1", cause="release")
+        release = cluster.report("n1")
         local.deliver(release)
         assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")
         with pytest.raises(ReportRejected, match="is not newer"):

@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
+import re
 import threading
 import time
 from collections.abc import Callable
 from types import SimpleNamespace
 
 import pytest
-from eip_agent.arbiter_client import AwsArbiterClient
+from eip_agent.arbiter import AwsArbiterClient
 from eip_agent.aws.client import AwsClock, Credentials
-from eip_agent.aws.errors import ErrorCode
 from eip_agent.aws.http import AwsError, HttpConnection
+from eip_agent.aws.imds import Identity
 from eip_agent.config import Settings
 
-from tests.support.builders import node_report
+from tests.support.builders import N1, node_report
+from tests.support.cluster_driver import Cluster
 from tools.lab.emulator import function_url
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.wire import Reply
@@ -31,12 +33,17 @@ def shift_clock_of_this_thread(monkeypatch: pytest.MonkeyPatch, seconds: float) 
 @pytest.mark.parametrize("offset_seconds", [-3600, 3600], ids=["behind", "ahead"])
 @pytest.mark.parametrize("service", ["events", "lambda", "dynamodb"])
 def test_second_call_succeeds_when_the_node_clock_is_an_hour_off(
-    aws: AwsEmulator, monkeypatch: pytest.MonkeyPatch, service: str, offset_seconds: int
+    aws: AwsEmulator,
+    cluster: Cluster,
+    monkeypatch: pytest.MonkeyPatch,
+    service: str,
+    offset_seconds: int,
 ) -> None:
+    cluster.settle_on_n1()
     settings = Settings(
-        cluster_id="web",
+        cluster_id=cluster.id,
         region=aws.region,
-        bus=aws.outputs["BusName"],
+        bus="default",  # No rule of this bus matches the report.
         table=aws.outputs["TableName"],
         function_url=aws.outputs["FunctionUrl"],
         endpoint_url=aws.endpoint_url,
@@ -51,15 +58,16 @@ def test_second_call_succeeds_when_the_node_clock_is_an_hour_off(
         lambda url, _connect, _read, *rest: HttpConnection(url, 30, 30, *rest),
     )
     shift_clock_of_this_thread(monkeypatch, offset_seconds)
-    client = AwsArbiterClient(settings, provider, AwsClock())
+    identity = Identity(N1, aws.region, f"{aws.region}a", aws.account_id, "aws", "amazonaws.com")
+    client = AwsArbiterClient(settings, identity, provider, AwsClock())
     calls: dict[str, Callable[[], object]] = {
-        "events": lambda: client.put_report("matches-no-rule", node_report(1)),
+        "events": lambda: client.put_event(node_report(1)),
         "lambda": lambda: client.call_function(node_report(1)),
-        "dynamodb": lambda: client.get_status(consistent=True),
+        "dynamodb": client.get_status,
     }
 
     # The agent learns AWS's time from the first response, even though that response is an error.
     with pytest.raises(AwsError) as rejected:
         calls[service]()
-    assert rejected.value.code is ErrorCode.CLOCK_SKEW
+    assert re.search("Signature (expired|not yet current)", str(rejected.value))
     calls[service]()

@@ -70,7 +70,7 @@ def test_error_names_the_command_for_the_source_profile(
     for message in (result.err, capsys.readouterr().err):
         assert f"Cannot get AWS credentials from profile {profile}: " in message
         assert f"Run: {command}" in message
-        assert "break-glass" not in message
+        assert "move the floating IP manually" not in message
 
 
 def test_rejected_credentials_are_traced_to_their_source(

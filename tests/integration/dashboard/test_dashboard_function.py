@@ -52,7 +52,7 @@ def test_cluster_page_makes_three_calls_and_writes_nothing(
     assert operations == ["BatchGetItem", "GetItem", "Query"]
     assert steady_cluster.table() == before
     assert f"{steady_cluster.public_ip} is on n1" in page
-    assert "Failover: would work" in page
+    assert "Failover: ready" in page
     assert f"n1 gets {steady_cluster.public_ip} (eip): it had no active node" in page
     zones = {node.availability_zone for node in steady_cluster.world.nodes.values()}
     assert all(zone in page for zone in zones)

@@ -68,7 +68,7 @@ def test_outage_alerts_during_a_silence(web: Maintenance) -> None:
 
 def test_ip_follows_a_planned_move_during_a_silence(web: Maintenance) -> None:
     web.call_api("silence", minutes=120)
-    web.local.deliver(web.cluster.report("n1", cause="release"))
+    web.local.deliver(web.cluster.report("n1"))
     web.local.deliver(web.cluster.claims("n2", lost=()))
     assert web.cluster.world.holder() == "n2"
 

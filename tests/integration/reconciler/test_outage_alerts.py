@@ -18,7 +18,8 @@ from eip_arbiter.arbitration.notifications import (
     Notification,
 )
 from eip_arbiter.reconciler.delivery import MAX_UNSENT_ALERTS, SEND_LEASE_MS, AlertSender
-from eip_contract.report import MissingService, NodeReport, ResourceState
+from eip_contract.report import NodeReport, PacemakerStatus
+from eip_contract.service import ServiceInstance, ServiceStatus
 
 from tests.support.cluster_driver import Cluster
 from tests.support.fake_notifier import NullNotifier
@@ -26,6 +27,7 @@ from tests.support.invocations import lines
 from tests.support.lambda_context import FakeLambdaContext
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import LocalReconciler
+from tests.support.stack_fixtures import NewCluster
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.limits import Limit
 
@@ -156,8 +158,8 @@ def test_stopped_service_is_alerted_without_a_second_grace_period(
         web.deliver(web.cluster.stands_by("n2"))
         web.local.call_api({"action": "failover", "cluster": web.cluster.id, "target": "n2"})
         assert web.cluster.address.request
-    resource = ResourceState("started", 60_000, missing_service=MissingService("nginx", "failed"))
-    web.deliver(replace(web.cluster.runs("n1"), resources={"eip": resource}))
+    failed = ServiceStatus((ServiceInstance("n1", "failed", "nginx"),), interrupted_for_ms=16_000)
+    web.deliver(web.cluster.runs("n1", service=failed))
     assert web.sent[EMAIL] == [PROBLEM_OPENED]
 
 
@@ -166,8 +168,8 @@ def test_failover_sends_no_alert_if_node_died_long_after_its_last_report(web: Ha
     report = web.cluster.stands_by("n2", lost=("n1",))
     web.deliver(replace(report, suspects=(replace(report.suspects[0], for_ms=6_000),)), 17)
     assert web.cluster.snapshot.has_outage
-    web.deliver(web.cluster.claims("n2"), 1)
-    web.deliver(web.cluster.claims("n2", for_ms=5_000), 5)
+    for seconds in range(6):
+        web.deliver(web.cluster.claims("n2", for_ms=1_000 * seconds), 1)
     web.deliver(web.cluster.runs("n2", lost=("n1",)), 1)
     assert (web.cluster.holder, web.sent[EMAIL]) == ("n2", [])
 
@@ -286,3 +288,24 @@ def test_deployed_function_survives_a_failed_check_and_may_send_alerts(
     for state in ("stopped", "started"):
         assert lines(cluster.send(cluster.runs("n1", state=state)), "ERROR") == []
     assert [call.operation for call in cluster.calls(since)].count("Publish") == 2
+
+
+def test_instance_that_only_claims_to_have_joined_cannot_prevent_an_alert(
+    new_cluster: NewCluster, local: LocalArbiter
+) -> None:
+    cluster = new_cluster(nodes=3)
+    n1, n2, n3 = map(cluster.instance, ("n1", "n2", "n3"))
+    pair = PacemakerStatus("online", "n1", True, "two_node", ("n1", "n2"))
+    local.deliver(cluster.claims("n1", lost=(), pacemaker=pair))
+    local.deliver(cluster.stands_by("n2", peers=(n1,), pacemaker=pair))
+    local.deliver(cluster.runs("n1", peers=(n2,), pacemaker=pair))
+    reconciler = LocalReconciler(local, cluster)
+    for member in (n1, n2):
+        local.wait(1)
+        local.arbiter.on_instance_state(member, "stopped", local.now_ms)
+    local.wait(59)
+    local.deliver(cluster.stands_by("n3", peers=(n1,), service=ServiceStatus(is_disabled=True)))
+    reconciler.run_once(1)
+    assert cluster.snapshot.membership.joining == (n3,)
+    assert [each.detail.get("kind") for each in reconciler.notifier.records] == ["down"]
+    assert [node["node"] for node in local.query("status", cluster)["nodes"]] == ["n1", "n2"]

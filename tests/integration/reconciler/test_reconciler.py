@@ -279,11 +279,11 @@ class TestWithoutReports:
     def test_interrupted_move_is_resumed(
         self, local_reconciler: LocalReconciler, cluster: Cluster, local: LocalArbiter
     ) -> None:
-        local.deliver(cluster.report("n1", cause="release"))
+        local.deliver(cluster.report("n1"))
         # The invocation crashes after two writes: storing the claim and committing the grant.
-        local.run_and_crash(2, lambda: local.deliver(cluster.claims("n2", lost=())))
+        local.run_and_crash(2, lambda: local.deliver(cluster.keeps_claiming("n2", lost=())))
         assert (cluster.address.phase, cluster.world.holder()) == (Phase.MOVING, "n1")
-        local_reconciler.run_once()
+        local_reconciler.run_once(30)
         assert (cluster.address.phase, cluster.world.holder()) == (Phase.SETTLED, "n2")
         assert "Address Moved" in local_reconciler.notifier.kinds
 
@@ -295,7 +295,7 @@ class TestWithoutReports:
         local: LocalArbiter,
     ) -> None:
         aws.faults.set("error", principal="local", operation="AssociateAddress", status=400)
-        local.deliver(cluster.report("n1", cause="release"))
+        local.deliver(cluster.report("n1"))
         local.deliver(cluster.claims("n2", lost=()))
         local_reconciler.run_once()
         local_reconciler.run_once()

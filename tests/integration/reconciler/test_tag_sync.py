@@ -149,14 +149,16 @@ class TestNodeSync:
         self, aws: AwsEmulator, ec2: Any, local_reconciler: LocalReconciler, mode: Any
     ) -> None:
         untag(ec2, local_reconciler.cluster.instance("n1"))
-        local_reconciler.local.deliver(local_reconciler.cluster.report("n1", cause="release"))
+        local_reconciler.local.deliver(local_reconciler.cluster.report("n1"))
         local_reconciler.local.run_and_crash(
             2,
-            lambda: local_reconciler.local.deliver(local_reconciler.cluster.claims("n2", lost=())),
+            lambda: local_reconciler.local.deliver(
+                local_reconciler.cluster.keeps_claiming("n2", lost=())
+            ),
         )
         aws.faults.set(mode, principal="local", operation="DescribeInstances")
         with pytest.raises(Ec2Error):
-            local_reconciler.run_once()
+            local_reconciler.run_once(30)
         assert len(local_reconciler.cluster.snapshot.nodes) == 2
         assert (
             local_reconciler.cluster.address.phase,
@@ -231,7 +233,7 @@ class TestAddressSync:
         tag(ec2, self.allocation_id(local_reconciler), RESOURCE_TAG, "vip")
         local_reconciler.run_once(600)
         assert set(cluster.snapshot.addresses) == {"eip"}
-        local.dispatch({"action": "leave", "cluster": cluster.id, "gone": ["n1", "n2"]})
+        local.dispatch({"action": "leave", "cluster": cluster.id})
         local.deliver(cluster.stands_by("n2", incarnation=2))
         local_reconciler.run_once(1)
         assert set(cluster.snapshot.addresses) == {"vip"}

@@ -115,7 +115,7 @@ def move_routes_as_old_agent(ec2: Any, cluster: Cluster, node: str) -> None:
 
 @pytest.mark.parametrize(
     ("report_changes", "expected_node"),
-    [({}, "n1"), ({"is_uninstalled": True}, "n2"), ({"externally_managed": ("eip",)}, "n2")],
+    [({}, "n1"), ({"externally_managed": ("eip",)}, "n2")],
 )
 def test_reconciler_does_not_undo_the_old_agents_move_during_a_migration(
     ec2: Any,
@@ -144,7 +144,8 @@ def test_stuck_move_is_not_resumed_after_the_cluster_has_left(
     assert overlay_cluster.address.phase is Phase.MOVING
     for node, state in (("n2", "started"), ("n1", "stopped")):
         routing.deliver(
-            replace(overlay_cluster.report(node, state=state), is_uninstalled=True), after_seconds=5
+            replace(overlay_cluster.report(node, state=state), externally_managed=("eip",)),
+            after_seconds=5,
         )
     move_routes_as_old_agent(ec2, overlay_cluster, "n1")
     routing.wait(3600)
@@ -259,6 +260,33 @@ def test_deleted_routes_are_restored_by_one_reconciler_run(
     build_reconciler(cluster, routing).run()
     for name in vips:
         assert set(cluster.world.route_targets(name).values()) == {"n1"}, name
+
+
+@pytest.mark.parametrize(("moved_tables", "expected"), [(3, "n2"), (2, "n1")])
+def test_manual_move_to_a_claimant_is_adopted_if_it_covers_all_tables(
+    ec2: Any, new_cluster: NewCluster, routing: LocalArbiter, moved_tables: int, expected: str
+) -> None:
+    cluster = new_cluster(resources=(), overlays={"eip": "10.99.0.10"})
+    routing.deliver(cluster.stands_by("n2"))
+    routing.deliver(cluster.claims("n1", lost=()))
+    for table in cluster.world.overlays["eip"].tables[:moved_tables]:
+        ec2.replace_route(
+            RouteTableId=table,
+            DestinationCidrBlock="10.99.0.10/32",
+            NetworkInterfaceId=cluster.world.nodes["n2"].interface_id,
+        )
+    routing.wait(90)
+    for node, peer, claims in (("n1", "n2", ()), ("n2", "n1", ("eip",))):
+        routing.deliver(cluster.report(node, state="started", lost=(peer,), pending_claims=claims))
+    calls: list[object] = []
+    routing.ec2.meta.events.register(
+        "provide-client-params.ec2.ReplaceRoute",
+        lambda params, **_: None if params.get("DryRun") else calls.append(params),
+    )
+    build_reconciler(cluster, routing).run()
+    assert set(cluster.world.route_targets("eip").values()) == {expected}
+    assert (cluster.holder, cluster.address.phase) == (expected, Phase.SETTLED)
+    assert bool(calls) == (expected == "n1"), "an adoption needs no further change in EC2"
 
 
 def test_dry_run_covers_each_table_and_raises_on_throttling(

@@ -9,21 +9,21 @@ from typing import Any
 
 import boto3
 from botocore.config import Config
-from eip_contract.report import NodeReport
-from eip_contract.state import STATE_SORT_KEY, ClusterStatus, cluster_partition_key, read_status
-
-from tests.simulation.model.memory_store import MemoryStore
-from tests.simulation.product import (
-    DYNAMODB_CONFIG,
+from eip_arbiter.aws.clients import DYNAMODB_CONFIG
+from eip_arbiter.aws.dynamodb import DynamoDbStore
+from eip_arbiter.decision.models import (
     Address,
     ClusterState,
-    DynamoDbStore,
     HistoryEntry,
     HistoryFacts,
     Phase,
     ReportVersion,
-    Store,
 )
+from eip_arbiter.ports import Store
+from eip_contract.report import NodeReport
+from eip_contract.state import STATE_SORT_KEY, ClusterStatus, cluster_partition_key, read_status
+
+from tests.simulation.model.memory_store import MemoryStore
 from tests.support import builders
 from tools.lab.emulator.cloud import AwsEmulator
 

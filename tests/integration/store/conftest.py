@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from eip_arbiter.decision.models import ClusterState
 
 from tests.integration.store.both_stores import (
     NOW,
@@ -13,7 +14,6 @@ from tests.integration.store.both_stores import (
     read,
     report,
 )
-from tests.simulation.product import ClusterState
 from tests.support import builders
 
 

@@ -6,12 +6,15 @@ store on the AWS emulator. The other `test_store_*` modules do the same.
 
 from __future__ import annotations
 
+import itertools
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any
 
 import pytest
+from eip_arbiter.decision.models import ClusterState, FailoverRequest, Membership, Phase
+from eip_arbiter.ports import Committed, Conflict, StaleReport, Unregistered
 
 from tests.integration.store.both_stores import (
     NOW,
@@ -24,18 +27,7 @@ from tests.integration.store.both_stores import (
     read,
     report,
 )
-from tests.simulation.product import (
-    ClusterState,
-    Committed,
-    Conflict,
-    FailoverRequest,
-    Membership,
-    Phase,
-    StaleReport,
-    Unregistered,
-)
 from tests.support import builders
-from tests.support.builders import build_refusal
 from tests.support.writes import write_address, write_members
 
 
@@ -98,6 +90,26 @@ def test_challenge_keeps_its_start_time_until_it_ends(subject: Subject, cluster_
         subject.store.record_report(report(cluster_id, seq=seq, lost=lost), NOW + seq)
         start_times.append(read(subject, cluster_id).nodes[builders.N1].challenge_since_ms)
     assert start_times == [NOW + 2, NOW + 2, None, NOW + 5]
+
+
+def test_gap_in_a_challenge_is_recorded_once_until_the_holder_reports_again(
+    subject: Subject, cluster_id: str, stored_state: ClusterState
+) -> None:
+    write_address(subject.store, stored_state, build_grant(stored_state))
+    seqs = itertools.count(2)
+
+    def record(number: int, after_ms: int, **changes: Any) -> Mapping[str, int]:
+        sent = report(cluster_id, number, seq=next(seqs), **changes)
+        outcome = subject.store.record_report(sent, NOW + after_ms)
+        assert isinstance(outcome, Committed)
+        return outcome.state.gap_ended_at_ms
+
+    assert record(2, 10_000, lost=("n1",)) == {}, "the challenge has only just begun"
+    assert record(2, 12_000, lost=("n1",)) == {}, "2 s is not a gap"
+    assert record(2, 14_001, lost=("n1",)) == {"eip": NOW + 14_001}
+    assert record(2, 20_000, lost=("n1",)) == {"eip": NOW + 14_001}
+    record(1, 21_000, state="started")
+    assert record(2, 25_000, lost=("n1",)) == {"eip": NOW + 25_000}
 
 
 def test_commit_raises_the_version_and_a_report_does_not(
@@ -253,7 +265,7 @@ def test_membership_write_conflicts_with_another_commit_and_survives_later_write
     assert read(subject, cluster_id).membership.members == (builders.N1,)
 
 
-def test_status_for_nodes_shows_the_grant_request_replies_and_reports(
+def test_status_for_nodes_shows_the_grant_request_split_brain_and_reports(
     subject: Subject, cluster_id: str, stored_state: ClusterState
 ) -> None:
     address = build_grant(
@@ -261,7 +273,7 @@ def test_status_for_nodes_shows_the_grant_request_replies_and_reports(
         request=FailoverRequest(
             "o-1", builders.N2, force=False, issued_at_ms=NOW, until_ms=NOW + 9
         ),
-        replies=build_refusal(builders.N2, NOW),
+        split_brain_claimant=builders.N2,
     )
     write_address(subject.store, stored_state, address)
     status = subject.status(cluster_id)
@@ -273,7 +285,7 @@ def test_status_for_nodes_shows_the_grant_request_replies_and_reports(
         builders.N2,
         NOW + 9,
     )
-    assert found.replies == build_refusal(builders.N2, NOW)
+    assert found.is_contested
     reports = {i: (node.name, node.last_report) for i, node in status.nodes.items()}
     assert reports == {builders.N1: ("n1", (1, 1)), builders.N2: ("n2", (1, 1))}
 

@@ -7,6 +7,8 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+from eip_arbiter.decision.models import ClusterState, Phase
+from eip_arbiter.ports import Committed, Conflict, StaleReport
 
 from tests.integration.store.both_stores import (
     NOW,
@@ -18,7 +20,6 @@ from tests.integration.store.both_stores import (
     read,
     report,
 )
-from tests.simulation.product import ClusterState, Committed, Conflict, Phase, StaleReport
 from tests.support import builders
 from tests.support.writes import remove_nodes, write_address, write_members
 

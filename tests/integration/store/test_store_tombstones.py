@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
+from eip_arbiter.decision.models import MAX_TOMBSTONES, ClusterState, Node, Phase
+from eip_arbiter.ports import Committed, Conflict, StaleReport, Unregistered
 
 from tests.integration.store.both_stores import (
     NOW,
@@ -12,16 +14,6 @@ from tests.integration.store.both_stores import (
     build_grant,
     read,
     report,
-)
-from tests.simulation.product import (
-    MAX_TOMBSTONES,
-    ClusterState,
-    Committed,
-    Conflict,
-    Node,
-    Phase,
-    StaleReport,
-    Unregistered,
 )
 from tests.support import builders
 from tests.support.writes import remove_nodes, write_address

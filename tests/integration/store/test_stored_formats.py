@@ -8,8 +8,10 @@ import pytest
 from eip_arbiter.aws import codec, fleet_store
 from eip_arbiter.decision.models import HistoryEntry, HistoryFacts, RequestOutcome, TagChange
 from eip_arbiter.health.models import CheckResult
+from eip_contract.report import ResourceState
+from eip_contract.service import ServiceInstance, ServiceStatus
 
-from tests.support.builders import snapshot
+from tests.support.builders import N1, holding, snapshot
 
 
 def test_history_entry_keeps_its_rule_and_every_fact_when_it_is_stored() -> None:
@@ -33,6 +35,16 @@ def test_history_entry_keeps_its_rule_and_every_fact_when_it_is_stored() -> None
         codec.OUTBOX: {"3": codec.encode_outbox_entry(entry)},
     }
     assert codec.decode_state("web", item).outbox == (entry,)
+
+
+def test_report_keeps_every_field_of_a_resource_when_it_is_stored() -> None:
+    instances = (ServiceInstance("n1"), ServiceInstance("n2", "stopping", "nginx"))
+    service = ServiceStatus(instances, ("n1", "n2"), ("eip", "nginx"), 7, True, True)
+    resource = ResourceState("started", 5, "eip", service, False, "nginx", True, True)
+    node = holding(resources={"eip": resource}, age_ms=9_000, fencing={"n3": "down"})
+    item = codec.encode_state_for_nodes(snapshot(node))
+    item |= {codec.CHALLENGES: {}, codec.INSTANCE_EVENTS: {}}
+    assert codec.decode_state("web", item).nodes[N1].report == node.report
 
 
 @pytest.mark.parametrize("document", ["{", '{"alerts": [1, 2]}', '{"alerts": {"web/down": {}}}'])

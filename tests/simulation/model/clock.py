@@ -26,29 +26,18 @@ Callback = Callable[[], Any]
 class Process:
     """A group of tasks that are frozen or killed together. Timers are deferred while frozen."""
 
-    __slots__ = (
-        "alive",
-        "backlog",
-        "clock_offset",
-        "frozen",
-        "log",
-        "name",
-        "tasks",
-    )
+    __slots__ = ("alive", "backlog", "clock_offset", "frozen", "name")
 
     def __init__(self, name: str, clock_offset: float = 0.0) -> None:
         self.name = name
         self.alive, self.frozen = True, False
         self.backlog: list[Callback] = []
         self.clock_offset = clock_offset
-        self.tasks: list[Task] = []
-        self.log: Callable[[str], None] | None = None
 
     def kill(self) -> None:
         """End the process immediately."""
         self.alive = False
         self.backlog.clear()
-        self.tasks.clear()
 
 
 class Task(greenlet):
@@ -56,11 +45,6 @@ class Task(greenlet):
 
     process: Process | None = None
     invocation: Any = None
-    killed = False
-    """True if only this task was killed. It stops before its next action."""
-
-    pacemaker_generation = 0
-    """The `Peer.generation` of the Pacemaker process that started this task, or 0."""
 
 
 class Timer:
@@ -82,7 +66,6 @@ class Loop:
     def __init__(self) -> None:
         self.now = 0.0
         self.process: Process | None = None
-        self.events = 0
         self._queue: list[tuple[float, int, Timer]] = []
         self._count = 0
         self._hub = getcurrent()
@@ -101,7 +84,6 @@ class Loop:
         while queue and queue[0][0] <= end:
             self.now, _, timer = heapq.heappop(queue)
             if timer.callback is not None:
-                self.events += 1
                 self._dispatch(timer.callback, timer.process)
         self.now = end
 
@@ -131,8 +113,6 @@ class Loop:
         task = Task(function, self._hub)
         task.process = process
         self._tasks.append(task)
-        if process is not None:
-            process.tasks.append(task)
         self.at(0.0, task.switch, process)
         return task
 
@@ -206,16 +186,6 @@ class Condition:
         """Wait for a notification or the timeout."""
         _wait(self._waiters, timeout)
 
-    def wait_for(self, predicate: Callable[[], bool], timeout: float | None = None) -> bool:
-        """Wait until the predicate is true; return False on a timeout."""
-        end = None if timeout is None else CURRENT.loop.now + timeout
-        while not predicate():
-            remaining = None if end is None else end - CURRENT.loop.now
-            if remaining is not None and remaining <= 0:
-                return False
-            self.wait(remaining)
-        return True
-
     def notify_all(self) -> None:
         """Wake all waiting tasks."""
         waiters, self._waiters = self._waiters, []
@@ -238,9 +208,6 @@ class Event:
 
     def clear(self) -> None:
         self._set = False
-
-    def is_set(self) -> bool:
-        return self._set
 
     def wait(self, timeout: float | None = None) -> bool:
         """Wait until the event is set; return False on a timeout."""

@@ -1,7 +1,7 @@
 """A simulated EC2, with tags, Elastic IP associations and a metadata service that lags behind.
 
-The last call to take effect determines an association. The invariant checks use the journal of
-these changes as the record of where each IP really was.
+The last call to take effect determines an association. The checks use these associations, and
+not the arbiter's state, to determine where each IP is.
 """
 
 from __future__ import annotations
@@ -10,10 +10,11 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
-from tests.simulation.product import Address, Association, Node
+from eip_arbiter.decision.models import Address, Node
+from eip_arbiter.ports import Association
 
 MANUAL_CHANGE_TERM = -2
-"""The term that marks a manual change in the journal."""
+"""The term that marks a change that bypassed the arbiter."""
 
 DESCRIBE_LAG_FACTOR, MAX_DESCRIBE_LAG_SECONDS = 0.5, 10.0
 """The lag of EC2's Describe calls, as a fraction of the metadata service's lag, and its limit."""
@@ -21,7 +22,7 @@ DESCRIBE_LAG_FACTOR, MAX_DESCRIBE_LAG_SECONDS = 0.5, 10.0
 
 @dataclass(frozen=True, slots=True)
 class AssociationChange:
-    """One change of an association. `term` is positive if a grant caused the change."""
+    """One change of an association or a route. `term` is positive if a grant caused it."""
 
     at: float
     allocation_id: str
@@ -29,13 +30,6 @@ class AssociationChange:
     after: Association | None
     term: int
     requested_at: float
-
-    @property
-    def is_move(self) -> bool:
-        """True if the change moved the IP to another interface or disassociated it."""
-        before = self.before.interface_id if self.before else None
-        after = self.after.interface_id if self.after else None
-        return before != after
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +46,6 @@ class ModelEc2:
 
     instances: dict[str, Instance] = field(default_factory=dict)
     addresses: dict[str, tuple[str, Address]] = field(default_factory=dict)
-    journal: list[AssociationChange] = field(default_factory=list)
     refused: Counter[str] = field(default_factory=Counter)
     untagged: set[str] = field(default_factory=set)
     """Instances and allocations whose cluster tag was removed or has not been added yet."""
@@ -63,17 +56,8 @@ class ModelEc2:
     wrong_cluster_tags: dict[str, str] = field(default_factory=dict)
     """For some instances in `untagged`, the cluster that they are tagged for instead."""
 
-    calls_to_throttle: int = 0
-    """The number of upcoming calls that EC2 will throttle."""
-
-    retagged: dict[str, Address] = field(default_factory=dict)
-    """Addresses with wrong tags, by allocation id."""
-
     on_change: Callable[[AssociationChange], None] = lambda _ip_change: None
     _associations: dict[str, Association | None] = field(default_factory=dict)
-    _last_overlay_targets: dict[str, Association] = field(default_factory=dict)
-    """For each overlay IP, the last target on which all of its routes agreed."""
-
     _metadata_updates: dict[str, list[tuple[float, tuple[str, ...]]]] = field(default_factory=dict)
     _stale_associations: dict[str, list[tuple[float, Association | None]]] = field(
         default_factory=dict
@@ -127,32 +111,9 @@ class ModelEc2:
                 self._apply(now, allocation_id, None, term=term, requested_at=requested_at, lag=lag)
                 return
 
-    def set_overlay_target(
-        self,
-        now: float,
-        allocation_id: str,
-        after: Association | None,
-        *,
-        term: int,
-        requested_at: float,
-    ) -> AssociationChange | None:
-        """Record the common target of an overlay IP's routes, which is None while they differ.
-
-        Returns:
-            The move from the previous common target, or None if there is no new common target.
-        """
-        before = self._associations.get(allocation_id)
-        if before == after:
-            return None
-        self._associations[allocation_id] = after
-        self.journal.append(
-            AssociationChange(now, allocation_id, before, after, term, requested_at)
-        )
-        if after is None:
-            return None
-        previous = self._last_overlay_targets.get(allocation_id)
-        self._last_overlay_targets[allocation_id] = after
-        return AssociationChange(now, allocation_id, previous, after, term, requested_at)
+    def set_overlay_target(self, allocation_id: str, target: Association | None) -> None:
+        """Record the common target of an overlay IP's routes, which is None while they differ."""
+        self._associations[allocation_id] = target
 
     def _apply(
         self,
@@ -169,9 +130,7 @@ class ModelEc2:
         stale = self._stale_associations.setdefault(allocation_id, [])
         visible_at = now + min(lag * DESCRIBE_LAG_FACTOR, MAX_DESCRIBE_LAG_SECONDS)
         stale.append((max([visible_at, *(at for at, _ in stale[-1:])]), before))
-        ip_change = AssociationChange(now, allocation_id, before, after, term, requested_at)
-        self.journal.append(ip_change)
-        self.on_change(ip_change)
+        self.on_change(AssociationChange(now, allocation_id, before, after, term, requested_at))
         for association in (before, after):
             if association:
                 updates = self._metadata_updates.setdefault(association.interface_id, [])
@@ -204,7 +163,7 @@ class ModelEc2:
                 association = self._associations.get(allocation_id)
                 found.append(
                     replace(
-                        self.retagged.get(allocation_id, address),
+                        address,
                         association_id=association.association_id if association else None,
                         interface_id=association.interface_id if association else None,
                     )

@@ -1,4 +1,4 @@
-"""A simulated Lambda invocation, the errors that end it early, and the events that start it."""
+"""A simulated Lambda invocation, the events that start it, and the failures of its AWS calls."""
 
 from __future__ import annotations
 
@@ -8,15 +8,18 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
+from eip_arbiter.decision.models import Address, ClusterState
+from eip_arbiter.ports import StoreError
 from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE
+from greenlet import getcurrent
 
 from tests.simulation.model.clock import EPOCH_SECONDS
-from tests.simulation.product import Address, ClusterState, StoreError
 from tests.support.lambda_context import ACCOUNT, REGION
 
 if TYPE_CHECKING:
-    from tests.simulation.model.memory_store import MemoryStore
+    from tests.simulation.model.ports import ObservedStore
+    from tests.simulation.model.region import Region
 
 
 class Killed(BaseException):
@@ -32,22 +35,16 @@ class Invocation:
     """One invocation of a Lambda function.
 
     Attributes:
+        ends_at: When Lambda ends the invocation.
         store: The table that was deployed when the invocation started.
         clock_offset: The clock error of its execution environment, in seconds.
-        writes: The changes that it committed, including those whose response was lost.
-        planned_failure: The crash or stall to inject, if any.
-        fails_at_call: The number of the AWS call at which that failure occurs.
         snapshot: The cluster state that it last read or wrote.
+        snapshot_at: When it received that state.
     """
 
-    number: int
-    started: float
-    store: MemoryStore
+    ends_at: float
+    store: ObservedStore
     clock_offset: float = 0.0
-    writes: tuple[str, ...] = ()
-    planned_failure: str = ""
-    fails_at_call: int = 0
-    calls: int = 0
     snapshot: ClusterState | None = None
     snapshot_at: float = 0.0
 
@@ -55,6 +52,49 @@ class Invocation:
         """Return an address as this invocation last read or wrote it."""
         addresses = self.snapshot.addresses.values() if self.snapshot else ()
         return next((a for a in addresses if a.allocation_id == allocation_id), None)
+
+
+def get_invocation() -> Invocation | None:
+    """Return the running Lambda invocation, or None if the caller is not part of one."""
+    return getattr(getcurrent(), "invocation", None)
+
+
+class SimulatedClient:
+    """The base class of AWS clients. It adds latency, crashes, stalls and Lambda's timeout."""
+
+    def __init__(self, region: Region) -> None:
+        self._region = region
+        self._loop = region.loop
+
+    def invocation(self) -> Invocation:
+        """Return the invocation that is making the call."""
+        found = get_invocation()
+        assert found is not None
+        return found
+
+    def wait(self, invocation: Invocation, seconds: float) -> None:
+        """Wait during a call, and end the invocation if it reaches its timeout."""
+        remaining = invocation.ends_at - self._loop.now
+        self._loop.sleep(max(0.0, min(seconds, remaining)))
+        if seconds > remaining:
+            raise Killed
+
+    def _begin_call(self, seconds: float) -> Invocation:
+        invocation = self.invocation()
+        self._inject_failure(invocation)
+        self.wait(invocation, seconds)
+        return invocation
+
+    def _inject_failure(self, invocation: Invocation) -> None:
+        """Crash or stall the invocation at random. This runs before and after each call."""
+        region = self._region
+        if region.error_rates.should_inject("invocation_crash"):
+            raise Killed
+        if region.error_rates.should_inject("invocation_stall"):
+            # The whole environment is suspended, so the stall does not count toward the timeout.
+            seconds = region.limit_to_fault_phase(region.rng.uniform(1.0, 60.0))
+            self._loop.sleep(seconds)
+            invocation.ends_at += seconds
 
 
 # The events that EventBridge and the function URL pass to the arbitration handler.

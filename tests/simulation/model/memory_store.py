@@ -12,26 +12,23 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
-from eip_contract.report import NodeReport
-from eip_contract.state import ClusterStatus, read_plain_status, to_attribute
-
-from tests.simulation.product import (
+from eip_arbiter.aws.codec import encode_state_for_nodes
+from eip_arbiter.decision.liveness import MAX_REPORT_GAP_MS, record_gap
+from eip_arbiter.decision.models import (
     Address,
     ClusterState,
-    Committed,
-    Conflict,
     HistoryEntry,
     InstanceStateEvent,
     LastReport,
     Node,
     Phase,
     ReportVersion,
-    StaleReport,
     Tombstone,
-    Unregistered,
-    encode_state_for_nodes,
     list_superseded_states,
 )
+from eip_arbiter.ports import Committed, Conflict, StaleReport, Unregistered
+from eip_contract.report import NodeReport
+from eip_contract.state import ClusterStatus, read_plain_status, to_attribute
 
 
 class MemoryStore:
@@ -81,6 +78,10 @@ class MemoryStore:
             challenge_since_ms = (
                 received_at_ms if node.challenge_since_ms is None else node.challenge_since_ms
             )
+            is_open = node.challenge_since_ms is not None
+            if stored and is_open and received_at_ms - stored.received_at_ms > MAX_REPORT_GAP_MS:
+                gaps = record_gap(before, report.instance_id, received_at_ms)
+                before = replace(before, gap_ended_at_ms=gaps)
         after = replace(node, report=received, challenge_since_ms=challenge_since_ms)
         return Committed(self._put_node(before, after))
 

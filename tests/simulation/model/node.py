@@ -1,321 +1,222 @@
-"""A simulated EC2 instance, with its power state, files and processes."""
+"""An EC2 instance that runs the shipped agent, with fakes of the clients that the agent calls.
+
+`start_agent` replaces `eip_agent.daemon`: it runs the same tasks and schedules in virtual time.
+"""
 
 from __future__ import annotations
 
 import json
-import random
-from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
-from typing import Any
+from collections.abc import Callable
+from functools import partial
+from http import HTTPStatus
+from typing import Any, cast
 
-from eip_contract.report import ReasonCode
-from greenlet import getcurrent
+from eip_agent import schedule
+from eip_agent.aws.client import (
+    CONNECT_TIMEOUT_SECONDS,
+    FUNCTION_TIMEOUT_SECONDS,
+    READ_TIMEOUT_SECONDS,
+    Credentials,
+)
+from eip_agent.aws.http import AwsError
+from eip_agent.aws.imds import CredentialCache, Identity
+from eip_agent.cluster import Cluster
+from eip_agent.config import Settings
+from eip_agent.report import STEADY_SECONDS
+from eip_agent.snapshot import Snapshot
+from eip_agent.tasks import Agent, Schedule, Store
+from eip_contract.report import NodeReport
+from eip_contract.state import ClusterStatus, read_status
 
-from tests.simulation.model.agent import AgentProcess
-from tests.simulation.model.clock import Loop, Process
-from tests.simulation.model.configuration import GROUP
-from tests.simulation.model.fake_machine import FakeFiles
-from tests.simulation.model.pacemaker import PacemakerCluster
-from tests.simulation.model.pacemaker_state import Peer
+from tests.simulation.model import clock
+from tests.simulation.model.error_rates import ErrorKind
+from tests.simulation.model.manager import FakeClusterManager
+from tests.simulation.model.pacemaker import Pacemaker
 from tests.simulation.model.region import Region
-from tests.simulation.model.resource_agent import KILLED, ResourceAgent
-from tests.simulation.product import ClusterView
+from tests.support.lambda_context import ACCOUNT, REGION
 
-AGENT_START_SECONDS = (0.3, 2.5)
-PARENT_POLL_SECONDS = 1.0
-STACK_START_SECONDS = (1.0, 5.0)
+BOOT_SECONDS = (1.0, 4.0)
+"""The time from the start of the agent until the start of Corosync."""
 
 
 class Node:
-    """A cluster node. `peer` holds the state of its Pacemaker and Corosync."""
+    """One instance.
 
-    def __init__(
-        self,
-        region: Region,
-        cluster: PacemakerCluster,
-        peer: Peer,
-        *,
-        cluster_id: str,
-        instance_id: str,
-        interface_id: str,
-        rng: random.Random,
-        log: Callable[[str], None],
-    ) -> None:
-        self.region, self.cluster, self.peer, self.rng = region, cluster, peer, rng
-        self.loop: Loop = region.loop
-        self.cluster_id, self.name, self.number = cluster_id, peer.name, peer.number
-        self.instance_id, self.interface_id = instance_id, interface_id
-        self.key = f"{cluster_id}/{peer.name}"
-        self.zone = f"zone-{'abc'[peer.number % 3]}"
-        self.resources = tuple(peer.resources)
-        self._log = log
-        self.incarnation = 0
-        self.clock_offset = 0.0
-        self.powered = False
-        self.powered_off_at = self.frozen_at = self.thawed_at = 0.0
-        self.aws_disconnections = 0
-        self.reconnects_at = float("-inf")
-        self.stays_off = False
-        """True if the node has failed permanently or has not been added to the cluster yet."""
+    Attributes:
+        instance_id: The ID of the current instance, which a replacement changes.
+        host: The instance as a part of the Pacemaker model.
+        agent: The running agent, if there is one.
+        agent_outages: The number of faults that keep the agent from starting.
+        aws_outages: The number of faults that keep the instance from reaching AWS.
+        report_delays: For each fault that delays this node's reports, the range of the delay in
+            seconds. The function URL is then unreachable.
+        has_stock_agent: Whether the followed resource moves the IP itself, as `awseip` does.
+    """
 
-        self.reported_name, self.watched = peer.name, self.resources
-        """The node name and the resources in the agent's settings."""
-
-        self.tool_failures: dict[str, list[str]] = {}
-        self._third_party_running: set[str] = set()
-        self._stop_counts = Counter[str]()
-        self.resource_agent = ResourceAgent(
-            self.loop,
-            self.resources,
-            self._call_agent,
-            self.metadata_ips,
-            self._get_executor_generation,
-        )
-        self.agent: AgentProcess | None = None
-        self.files = FakeFiles(self.resource_agent.files)
-        self._names = {each.number: name for name, each in cluster.peers.items()}
-        self.pacemaker_view: Callable[[], ClusterView] = lambda: cluster.build_view(peer)
-        """Returns what `crm_mon` shows on this node. A scenario can replace it."""
+    def __init__(self, region: Region, pacemaker: Pacemaker, settings: Settings) -> None:
+        self.region, self.loop, self.rng = region, region.loop, region.rng
+        self.pacemaker, self.settings, self.name = pacemaker, settings, settings.node_name
+        self.instance_id = self.interface_id = ""
+        self.host = pacemaker.add_host(self.name)
+        self.manager = FakeClusterManager(self)
+        self.agent: Agent | None = None
+        self.process = clock.Process(self.name)
+        self.is_powered = self.has_stock_agent = False
+        self.agent_outages = self.aws_outages = 0
+        self.report_delays: list[tuple[float, float]] = []
+        self._boots = 0
 
     @property
-    def is_disconnected(self) -> bool:
-        """True if this node cannot reach the AWS endpoints."""
-        return self.aws_disconnections > 0 or self.loop.now < self.reconnects_at
-
-    def get_tool_failure(self, command: str) -> str:
-        """Return how a cluster tool currently fails on this node, or "" if it works."""
-        failures = self.tool_failures.get(command)
-        return failures[-1] if failures else ""
-
-    def is_third_party(self, resource: str) -> bool:
-        """Return True if a resource uses a resource agent other than `eip`."""
-        return resource in self.cluster.configuration.third_party
-
-    @property
-    def is_frozen(self) -> bool:
-        """True if the node's processes are suspended."""
-        return self.peer.process.frozen
-
-    def has_pending_cleanup(self, resource: str) -> bool:
-        """Return True if the agent still has to clean up a refused start of the resource."""
-        return self.agent is not None and resource in self.agent.pending_cleanups
-
-    def log(self, line: str) -> None:
-        """Add a line to the timeline under this node's name."""
-        self._log(f"{self.key}: {line}")
-
-    def get_halt_time(self) -> float:
-        """Return when the node lost power or froze, or a future time if it is running."""
-        if not self.powered:
-            return self.powered_off_at
-        return self.frozen_at if self.peer.process.frozen else self.loop.now + 1.0
+    def is_reporting(self) -> bool:
+        """Whether no fault of this node keeps its reports from being current and punctual."""
+        is_agent_working = self.agent and not self.process.frozen and not +self.manager.faults
+        return bool(is_agent_working) and not self.aws_outages and not self.report_delays
 
     def boot(self) -> None:
-        """Power on the node. The agent and the cluster stack start after independent delays."""
-        self.powered = True
-        self._third_party_running.clear()
-        self.files.reboot()
-        self.peer.process = Process(f"{self.key} pacemaker", self.clock_offset)
+        """Turn the instance on, unless it is on."""
+        if self.is_powered:
+            return
+        self.is_powered, self.host.is_fenced = True, False
+        self._boots += 1
+        boot = self._boots
         self.start_agent()
-        self.start_stack()
 
-    def start_stack(self) -> None:
-        """Start Corosync and Pacemaker after a random delay, unless they are running by then."""
-        process = self.peer.process
+        def start_cluster() -> None:
+            if self.is_powered and self._boots == boot:
+                self.pacemaker.start(self.host)
 
-        def start() -> None:
-            if self.peer.stack != "up" and self.peer.process is process:
-                self.cluster.start(self.peer)
-
-        self.loop.at(self.rng.uniform(*STACK_START_SECONDS), start, process)
-
-    def start_agent(self) -> None:
-        """Start the agent after a random delay."""
-        agent = self.agent = AgentProcess(self)
-        self.loop.at(self.rng.uniform(*AGENT_START_SECONDS), agent.start, agent.process)
+        self.loop.at(self.rng.uniform(*BOOT_SECONDS), start_cluster)
 
     def cut_power(self) -> None:
-        """Power off the node, which kills all of its processes."""
-        self.powered, self.powered_off_at = False, self.loop.now
-        if self.agent:
-            self.agent.kill()
-        self.peer.process.kill()
-        self.cluster.lose_corosync(self.peer, "down")
+        """Turn the instance off without any notice."""
+        self.is_powered = self.host.is_frozen = False
+        self.kill_agent()
+        self.pacemaker.kill(self.host)
+        self.host.states = dict.fromkeys(self.host.states, "stopped")
 
-    def restart_agent(self, *, cleanly: bool) -> None:
-        """Stop or kill the agent, and start it again as systemd does."""
-        if self.agent and cleanly:
-            self.agent.terminate(on_exit=self.start_agent)
+    def stop_instance(self, state: str = "stopping") -> None:
+        """Turn the instance off through EC2, which announces the new state."""
+        self.cut_power()
+        self.region.observer.on_instance_stopped(self)
+        self.region.put_instance_state(self.instance_id, state)
+
+    def interrupt_aws(self, seconds: float) -> None:
+        """Keep the instance from reaching AWS for some time."""
+
+        def end() -> None:
+            self.aws_outages -= 1
+
+        self.aws_outages += 1
+        self.loop.at(seconds, end)
+
+    def kill_agent(self) -> None:
+        """End the agent. It has no shutdown procedure, so every signal has this effect."""
+        self.process.kill()
+        self.agent = None
+
+    def start_agent(self) -> None:
+        """Start the agent, unless it is running or cannot run."""
+        if self.agent or self.agent_outages or not self.is_powered or self.host.is_frozen:
             return
-        if self.agent:
-            self.agent.kill()
-        self.start_agent()
+        self.process = clock.Process(self.process.name, self.process.clock_offset)
+        identity = Identity(self.instance_id, REGION, f"{REGION}a", ACCOUNT, "aws")
+        incarnation = int(self.loop.now + clock.EPOCH_SECONDS)
+        snapshot = Snapshot(self.settings, identity, incarnation, Cluster(self.name))
+        store = Store(snapshot, cast("Any", clock.Condition()), clock.time)
+        metadata = FakeMetadataService(self)
+        credentials = CredentialCache(metadata, metadata.credentials())
+        agent = Agent(store, self.manager, FakeArbiterClient(self), metadata, credentials)
 
-    def freeze(self) -> None:
-        """Suspend all processes on the node."""
-        self.frozen_at = self.loop.now
-        for process in self._processes():
-            self.loop.freeze(process)
-        self.cluster.corosync.refresh()
+        def repeat(function: Callable[[], None]) -> None:
+            while True:
+                function()
 
-    def thaw(self) -> None:
-        """Resume all processes on the node."""
-        self.thawed_at = self.loop.now
-        for process in self._processes():
-            self.loop.thaw(process)
-        self.cluster.corosync.on_thaw()
-        # If this node is the DC, it now handles the changes that occurred while it was frozen.
-        self.cluster.schedule(self.peer.partition)
+        def run_when_due(get_due_at: Schedule, function: Callable[[], None]) -> None:
+            if store.wait(get_due_at, STEADY_SECONDS):
+                function()
 
-    def jump_clock(self, seconds: float) -> None:
-        """Step the node's wall clock."""
-        self.clock_offset += seconds
-        for process in self._processes():
-            process.clock_offset = self.clock_offset
+        threads: list[Callable[[], None]] = [
+            agent.watch_cluster,
+            partial(run_when_due, schedule.schedule_report, agent.report),
+        ]
+        for task, get_due_at in agent.list_schedules().items():
+            threads.append(partial(run_when_due, get_due_at, partial(agent.run, task)))
+        for thread in threads:
+            self.loop.spawn(partial(repeat, thread), self.process)
+        self.agent = agent
 
-    def _processes(self) -> list[Process]:
-        return [self.peer.process, *([self.agent.process] if self.agent else [])]
 
-    def run_resource_agent(
-        self, resource: str, action: str, seconds: float, done: Callable[[int], None]
-    ) -> Callable[[], None] | None:
-        """Run an action as Pacemaker's executor does; return a function that kills it, if any."""
-        if action == "stop":
-            self.region.observer.on_stop(self, resource)
-        if self.is_third_party(resource):
-            self._run_third_party(resource, action, done)
+class FakeMetadataService:
+    """The instance metadata service, which is reachable even if the other services are not."""
+
+    server_date = ""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+
+    def public_ips(self) -> tuple[str, ...]:
+        node = self._node
+        node.loop.sleep(0.003)
+        if node.region.error_rates.should_inject("metadata_error"):
+            raise AwsError("timeout", "instance metadata")
+        return node.region.ec2.get_metadata_ips(node.loop.now, node.interface_id)
+
+    def credentials(self) -> Credentials:
+        return Credentials("key", "secret")
+
+
+class FakeArbiterClient:
+    """EventBridge, the function URL and DynamoDB, as one node reaches them."""
+
+    def __init__(self, node: Node) -> None:
+        self._node, self._region = node, node.region
+
+    def put_event(self, report: NodeReport) -> None:
+        node = self._node
+        self._connect("publish_error")
+        self._region.observer.on_report_sent(node, report)
+        delays = (node.rng.uniform(*seconds) for seconds in node.report_delays)
+        self._region.put_report(report, max(delays, default=0.0))
+
+    def call_function(self, report: NodeReport) -> ClusterStatus | None:
+        self._connect("url_error")
+        if self._node.report_delays:
+            raise AwsError("connect", "the function URL is unreachable")
+        self._region.observer.on_report_sent(self._node, report)
+        has_responded, responses = clock.Event(), list[Any]()
+
+        def respond(response: Any) -> None:
+            responses.append(response)
+            has_responded.set()
+
+        self._region.call_url(report, respond)
+        if not has_responded.wait(READ_TIMEOUT_SECONDS + FUNCTION_TIMEOUT_SECONDS):
+            raise AwsError("timeout", "the function did not respond")
+        if responses[0] is None or self._node.aws_outages:
+            raise AwsError("http", "the function failed")
+        body = json.loads(responses[0]["body"])
+        if responses[0]["statusCode"] == HTTPStatus.OK:
+            return read_status(body["Item"])
+        if body["__type"] in ("stale", "duplicate"):
             return None
-        was_marked, stop_count = (
-            self.resource_agent.is_marked_started(resource),
-            self._stop_counts[resource],
-        )
+        raise AwsError("refused", body["message"])
 
-        def on_exit(code: int) -> None:
-            # After a crash, a stop by the old Pacemaker can overlap a probe by the new one. The
-            # probe is then right to find the resource stopped.
-            marked = was_marked and self._stop_counts[resource] == stop_count
-            if code != KILLED:
-                self.region.observer.on_action_finished(self, resource, action, code, marked=marked)
-            done(code)
+    def get_status(self) -> ClusterStatus:
+        self._connect("dynamodb_error")
+        status = self._region.read_status(self._node.settings.cluster_id)
+        if status is None:
+            raise AwsError("refused", "the arbiter does not know the cluster")
+        return status
 
-        if action == "start":
-            self.region.observer.on_start(self, resource)
-        return self.resource_agent.run(self.peer.process, resource, action, seconds, on_exit)
+    def close_ipv4_connections(self) -> None:
+        """Do nothing, because the fake keeps no connections."""
 
-    def _run_third_party(self, resource: str, action: str, done: Callable[[int], None]) -> None:
-        """Run an action of a third-party resource agent, which does not contact our agent."""
-        running = self._third_party_running
-
-        def finish() -> None:
-            if action == "start":
-                running.add(resource)
-            elif action == "stop":
-                running.discard(resource)
-                self.region.observer.on_resource_stopped(self, resource)
-            done(7 if action == "monitor" and resource not in running else 0)
-
-        seconds = 0.03 if action == "monitor" else self.rng.uniform(0.1, 1.0)
-        self.loop.at(seconds, finish, self.peer.process)
-
-    def links(self, node_ids: Iterable[int]) -> Mapping[int, bool] | None:
-        """Return whether each node's link is up, or None if Corosync is not running."""
-        if self.peer.stack not in ("up", "crashed"):
-            return None
-        return {i: self.cluster.corosync.can_reach(self.peer, self._names[i]) for i in node_ids}
-
-    def metadata_ips(self) -> tuple[str, ...]:
-        """Return the public IPs that the metadata service shows for this instance."""
-        return self.region.ec2.get_metadata_ips(self.loop.now, self.interface_id)
-
-    def could_run(self, resource: str) -> bool:
-        """Return True if Pacemaker would run the resource's group here if the other nodes left."""
-        return self.find_obstacle(resource) is None
-
-    def find_obstacle(self, resource: str) -> ReasonCode | None:
-        """Return why the resource's group could not run on this node, or None if it could."""
-        configuration = self.cluster.configuration
-        if resource not in self.peer.resources:
-            return ReasonCode.RESOURCE_MISSING
-        for each in configuration.group or [resource]:
-            is_started = self.peer.resources[each].role == "Started"
-            obstacles = {
-                ReasonCode.RESOURCE_MISSING: each in configuration.absent,
-                ReasonCode.NODE_STANDBY: configuration.standby[self.name] > 0,
-                ReasonCode.NODE_UNHEALTHY: configuration.excludes_node(self.name),
-                ReasonCode.RESOURCE_DISABLED: each in configuration.disabled,
-                ReasonCode.RESOURCE_UNMANAGED: not (configuration.manages(each) or is_started),
-                ReasonCode.RESOURCE_FAILED: (each, self.name) in self.peer.partition.cib.failures,
-                ReasonCode.BANNED_BY_COMMAND: configuration.bans[each, self.name] > 0,
-                ReasonCode.BANNED_BY_CONSTRAINT: configuration.forbids(each, self.name),
-            }
-            if code := next((code for code, applies in obstacles.items() if applies), None):
-                return code
-        return None
-
-    def crm_attribute(self, _arguments: list[str]) -> tuple[int, str]:
-        """Take this node out of standby mode; return the exit status and output."""
-        del self.cluster.configuration.standby[self.name]
-        self.cluster.on_configuration_changed()
-        return 0, ""
-
-    def crm_resource(self, arguments: list[str]) -> tuple[int, str]:
-        """Run `crm_resource`; return its exit status and output."""
-        resource = arguments[arguments.index("--resource") + 1]
-        group = self.cluster.configuration.group
-        resource = group[0] if resource == GROUP else resource
-        if resource not in self.peer.resources:
-            return 105, f"Resource '{resource}' not found"
-        node = arguments[arguments.index("--node") + 1]
-        # Without `--force`, a cleanup or refresh of a member applies to its whole group.
-        affected = group if group and "--force" not in arguments else (resource,)
-        if "--cleanup" in arguments:
-            for each in affected:
-                self.cluster.clean_up(self.peer, each, node)
-        elif "--refresh" in arguments:
-            for each in affected:
-                self.cluster.refresh(self.peer, each, node)
-        elif "--clear" in arguments:
-            self.cluster.clear(self.peer, resource, node)
-        else:
-            raise NotImplementedError(f"crm_resource {arguments}")
-        return 0, ""
-
-    def _get_executor_generation(self) -> int:
-        """Return the generation of Pacemaker's executor, or 0 if it has crashed."""
-        return 0 if self.peer.stack == "crashed" else self.peer.generation
-
-    def _call_agent(self, request: dict[str, Any], seconds: float) -> str:
-        """Send a request to the agent's socket; return the response, or "" if none arrives."""
-        agent, loop = self.agent, self.loop
-        if agent is None or not agent.is_serving:
-            return ""
-        task = getcurrent()
-        responses: list[str] = []
-
-        def respond(text: str) -> None:
-            if not responses:
-                responses.append(text)
-                timer.cancel()
-                loop.at(0.0, task.switch, task.process)  # type: ignore[attr-defined]
-
-        def serve() -> None:
-            if request["op"] == "stop":
-                self._stop_counts[str(request["resource"])] += 1
-                self.region.observer.on_stop_requested(self, str(request["resource"]))
-            reply = agent.handle(request, lambda: not responses)
-            respond(json.dumps(dict(reply), separators=(",", ":")))
-
-        def check_parent() -> None:
-            if task.pacemaker_generation != self._get_executor_generation():  # type: ignore[attr-defined]
-                respond("")
-            elif not responses:
-                loop.at(PARENT_POLL_SECONDS, check_parent, task.process)  # type: ignore[attr-defined]
-
-        timer = loop.at(seconds, lambda: respond(""), task.process)  # type: ignore[attr-defined]
-        if request["op"] == "start":
-            check_parent()
-        agent.waiting.append(respond)
-        loop.spawn(serve, agent.process)
-        loop.pause()
-        agent.waiting.remove(respond)
-        return responses[0]
+    def _connect(self, error: ErrorKind) -> None:
+        """Wait for one round trip, and raise `AwsError` if it fails."""
+        node = self._node
+        node.loop.sleep(node.rng.uniform(0.01, 0.05))
+        if node.aws_outages:
+            node.loop.sleep(node.rng.choice((CONNECT_TIMEOUT_SECONDS, READ_TIMEOUT_SECONDS)))
+            raise AwsError("connect", "AWS is unreachable")
+        if self._region.error_rates.should_inject(error):
+            raise AwsError("throttled", error)

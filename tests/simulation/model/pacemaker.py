@@ -1,178 +1,516 @@
-"""A simulated Pacemaker cluster, and the commands that can be run against it.
+"""A model of Corosync and Pacemaker, which run one service: a primitive or a group.
 
-`tools.lab.simulated.plan` chooses the next operation, and the shipped resource agent runs it. The
-configuration matches the example cluster: resource stickiness, `migration-threshold=1` and no
-fencing. With three or more nodes, a partition that loses quorum may stop its resources.
+`manager` shows this model to the agent. The model has these properties of the real programs:
 
-If a resource is active on multiple nodes, Pacemaker either leaves it alone
-(`multiple-active=block`, the documented setting) or immediately stops all instances but one
-(`stop_unexpected`). An instance that has failed counts as active until it is stopped or probed.
+- A broken link is visible before the membership changes. In between, no message is delivered, so
+  nothing is scheduled, the CIB accepts no change, and its status is outdated.
+- Without fencing, each partition runs the service unless it lacks quorum and must stop.
+- In a merge, the CIB with the highest epoch wins, and its scores decide which instance stops.
+- With fencing, nothing starts while a node is unclean. A fenced node can stay powered on.
+- An operation alerts only the node that ran it, and does so before the CIB shows the result.
 """
 
 from __future__ import annotations
 
-from tests.simulation.model.clock import EPOCH_SECONDS
-from tests.simulation.model.pacemaker_state import Cib, Partition, Peer, is_busy
-from tests.simulation.model.pacemaker_transitions import DC_DEADTIME_SECONDS, Transitions
-from tests.simulation.model.pacemaker_view import build_view
-from tests.simulation.product import ClusterView
-from tools.lab.simulated.constraints import update_merge_bans, update_move_bans
+import enum
+import random
+from collections import Counter
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field, replace
+from typing import Any, Literal
 
-REJOIN_SECONDS = (0.5, 3.0)
-"""The time that a restarted Pacemaker takes to rejoin the cluster if Corosync kept running."""
+from eip_agent.cluster import Failure
+
+from tests.simulation.model.clock import Event, Loop, Timer
+
+MONITOR_SECONDS = 10.0
+FENCING_SECONDS = (2.0, 10.0)
+STOP_SECONDS = (0.05, 1.0)
+
+Fencing = Literal["none", "power", "network"]
+"""How nodes are fenced. `network` isolates a node as `fence_aws_vpc_net` does, and leaves it on."""
 
 
-class PacemakerCluster(Transitions):
-    """The operations that systemd, faults and `crm_resource` apply to a cluster."""
+class Stack(enum.Enum):
+    """The state of Corosync and Pacemaker on a node."""
 
-    def start(self, peer: Peer) -> None:
-        """Start Pacemaker, and Corosync if it is not running. Resources are probed later."""
-        crashed, peer.stack, peer.stack_since = peer.stack == "crashed", "up", self._loop.now
-        peer.leaving = peer.left_cleanly = peer.pending = False
-        peer.unprobed = True
-        peer.generation += 1
-        peer.view = (peer.name,)
-        if not crashed:
-            self.corosync.reset_links(peer)
-        saved_cib = peer.partition.cib
-        cib = Cib(
-            move_constraints=dict(saved_cib.move_constraints),
-            move_bans=dict(saved_cib.move_bans),
-            merge_bans=dict(saved_cib.merge_bans),
-            epoch=saved_cib.epoch,
-        )
-        # If Corosync kept running, the node rejoins before it would elect itself as the DC.
-        election_delay = REJOIN_SECONDS[1] + 0.1 if crashed else DC_DEADTIME_SECONDS
-        peer.partition = Partition(peer.view, peer.name, self._loop.now + election_delay, cib)
-        for local in peer.resources.values():
-            local.role, local.failed, local.busy = "Stopped", False, False
-            local.waiting = []  # Discard the operations of the previous Pacemaker process.
-        self.corosync.refresh()
-        if crashed:
-            self._loop.at(self._rng.uniform(*REJOIN_SECONDS), self.corosync.reform)
-        self._alert(peer)
-        self._loop.at(election_delay, lambda: self.schedule(peer.partition), peer.process)
+    DOWN = "neither runs"
+    CRASHED = "only Corosync runs"
+    UP = "both run"
+    STOPPING = "both run, and Pacemaker is shutting down"
 
-    def stop(self, peer: Peer) -> None:
-        """Request a clean shutdown, which stops the node's resources first."""
-        if peer.stack == "up":
-            peer.leaving = True
-            self.schedule(peer.partition)
 
-    def crash(self, peer: Peer) -> None:
-        """Kill Pacemaker. Its resources keep running, and its peers are notified immediately."""
-        for local in peer.resources.values():
-            local.survived_crash = local.survived_crash or (
-                local.role == "Started" and not local.failed and not local.busy
+@dataclass(frozen=True)
+class Cib:
+    """The part of the configuration that changes during a run.
+
+    Attributes:
+        epoch: The number of changes. The highest epoch wins a merge.
+        preferred_node: The node of the agents' location preference, which has the score 1.
+        move: The request ID and the target of the agents' ban, if there is one.
+        standby: The nodes in standby mode.
+        banned: The nodes from which an operator has banned the service.
+        is_disabled: Whether an operator has stopped the service.
+        is_in_maintenance: Whether the cluster is in maintenance mode.
+    """
+
+    epoch: int = 0
+    preferred_node: str = ""
+    move: tuple[str, str] | None = None
+    standby: frozenset[str] = frozenset()
+    banned: frozenset[str] = frozenset()
+    is_disabled: bool = False
+    is_in_maintenance: bool = False
+
+
+@dataclass(eq=False)
+class Host:
+    """One machine, as it really is.
+
+    Attributes:
+        states: The state of each part of the service: `stopped`, `starting`, `started`, `stopping`,
+            `failed`, or `crashed` if no monitor has noticed the failure yet.
+        partition: The host's membership. None while Pacemaker is stopped or has just started.
+        is_pending: The host is in the membership, but has not finished joining.
+        is_probed: Pacemaker has determined the states of the resources since it started.
+        has_seen_all: All nodes have been members, which a two-node cluster requires for quorum.
+        has_left_cleanly: Pacemaker has announced its shutdown.
+        is_fenced: The host was fenced and has not rebooted.
+        broken_starts: The number of faults that make the service's start fail.
+        broken_fencing: The number of faults that keep this host from fencing others.
+        published_id: The node attribute with the instance ID, or "".
+        alert: Set when Pacemaker runs the alert agent.
+        lifetime: A counter that invalidates running operations when Pacemaker ends.
+    """
+
+    name: str
+    number: int
+    states: dict[str, str]
+    stack: Stack = Stack.DOWN
+    cib: Cib = field(default_factory=Cib)
+    partition: Partition | None = None
+    failures: dict[str, Failure] = field(default_factory=dict)
+    is_frozen: bool = False
+    is_pending: bool = False
+    is_probed: bool = False
+    has_seen_all: bool = False
+    has_left_cleanly: bool = False
+    is_fenced: bool = False
+    broken_starts: int = 0
+    broken_fencing: int = 0
+    published_id: str = ""
+    alert: Event = field(default_factory=Event)
+    lifetime: int = 0
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the host would respond to a client that reaches it."""
+        is_started = all(state == "started" for state in self.states.values())
+        return is_started and not self.is_frozen and not self.is_fenced
+
+    @property
+    def is_active(self) -> bool:
+        """Whether any part of the service is not stopped."""
+        return any(state != "stopped" for state in self.states.values())
+
+    @property
+    def is_reachable(self) -> bool:
+        """Whether Corosync runs and can use the network."""
+        return self.stack is not Stack.DOWN and not self.is_frozen and not self.is_fenced
+
+
+@dataclass(eq=False)
+class Partition:
+    """One Corosync membership, and what its members know.
+
+    Attributes:
+        members: The hosts. The first is the DC.
+        lost: The nodes that dropped out and were not fenced.
+        clean: The absent nodes that have shut down or were fenced.
+        fencing: `pending` or `failed` for each unclean node for which fencing has begun.
+        states: The CIB's copy of `Host.states`, by node. A host that is not probed is absent.
+        failures: The CIB's copy of `Host.failures`, by node.
+        updates: The number of changes to those copies.
+        is_scheduling: The scheduler is about to run.
+    """
+
+    members: list[Host]
+    lost: set[str]
+    clean: set[str]
+    fencing: dict[str, str] = field(default_factory=dict)
+    states: dict[str, dict[str, str]] = field(default_factory=dict)
+    failures: dict[str, tuple[Failure, ...]] = field(default_factory=dict)
+    updates: int = 0
+    is_scheduling: bool = False
+
+
+@dataclass(frozen=True)
+class Options:
+    """The settings of a cluster.
+
+    Attributes:
+        parts: The service's resources in the order in which they start.
+        token_seconds: Corosync's token timeout.
+        start_seconds: How long the last part takes to start.
+        stickiness: The score that keeps the service on its node.
+        stops_without_quorum: True for `no-quorum-policy=stop`, and False for `ignore`.
+    """
+
+    parts: tuple[str, ...] = ("web",)
+    token_seconds: float = 1.0
+    start_seconds: float = 0.5
+    stickiness: int = 100
+    stops_without_quorum: bool = True
+    fencing: Fencing = "none"
+
+
+class Pacemaker:
+    """One Corosync cluster.
+
+    Attributes:
+        hosts: The configured nodes.
+        power_off: Called when a fence device turns a host off.
+        on_start: Called when a host starts the first part of the service.
+    """
+
+    def __init__(
+        self, loop: Loop, rng: random.Random, options: Options, log: Callable[[str], None]
+    ) -> None:
+        self._loop, self._rng, self.options, self._log = loop, rng, options, log
+        self.hosts: list[Host] = []
+        self.power_off: Callable[[Host], None] = lambda _host: None
+        self.on_start: Callable[[Host], None] = lambda _host: None
+        self._isolated: Counter[frozenset[str]] = Counter()
+        self._link_down_at: dict[tuple[Host, Host], float] = {}
+        self._membership_timer: Timer | None = None
+
+    def add_host(self, name: str) -> Host:
+        """Configure a node, which is off."""
+        host = Host(name, len(self.hosts) + 1, dict.fromkeys(self.options.parts, "stopped"))
+        self.hosts.append(host)
+        return host
+
+    # Faults and operators.
+
+    def start(self, host: Host) -> None:
+        """Start Corosync and Pacemaker, unless they are running."""
+        if host.stack is Stack.STOPPING:
+            host.stack = Stack.UP
+            self.wake()
+        elif host.stack is not Stack.UP:
+            host.stack, host.is_pending, host.has_left_cleanly = Stack.UP, True, False
+            self.update_network()
+
+    def stop(self, host: Host) -> None:
+        """Shut Pacemaker and Corosync down cleanly, which first stops the service."""
+        if host.stack is Stack.UP:
+            host.stack = Stack.STOPPING
+            self.wake()
+
+    def kill(self, host: Host, remaining: Stack = Stack.DOWN) -> None:
+        """End Pacemaker, and optionally Corosync. The service keeps running."""
+        host.stack, host.partition, host.published_id = remaining, None, ""
+        host.is_probed = host.has_seen_all = False
+        host.lifetime += 1
+        host.failures.clear()
+        interrupted = {"starting": "crashed", "stopping": "crashed"}
+        host.states = {part: interrupted.get(state, state) for part, state in host.states.items()}
+        self.update_network()
+
+    def isolate(self, names: Iterable[str], change: int = 1) -> None:
+        """Break the links between some nodes and all others, or undo that with a change of -1."""
+        self._isolated[frozenset(names)] += change
+        self.update_network()
+
+    def crash_service(self, host: Host) -> None:
+        """Make the last part of the service fail. The next monitor notices that."""
+        part = self.options.parts[-1]
+        if host.states[part] == "started":
+            host.states[part] = "crashed"
+            self._run_later(
+                host, self._rng.uniform(0, MONITOR_SECONDS), lambda: self._monitor(host)
             )
-        peer.stack = "crashed"
-        peer.leaving = peer.pending = False
-        self._loop.at(0.05, self.corosync.reform)
 
-    def disable(self, resource: str) -> None:
-        """Stop a resource on all nodes."""
-        self.configuration.disabled.add(resource)
-        self.on_configuration_changed()
+    def configure(self, host: Host, **changes: Any) -> None:
+        """Change the CIB on a host, and on the members that it can reach."""
+        cib = replace(host.cib, **changes)
+        if cib != host.cib:
+            for member in host.partition.members if host.partition else [host]:
+                if member is host or self._is_connected(host, member):
+                    member.cib = replace(cib, epoch=cib.epoch + 1)
+            shown = {k: sorted(v) if isinstance(v, frozenset) else v for k, v in changes.items()}
+            self._log(f"{host.name}: the CIB changes: {shown}")
+            self.wake()
 
-    def enable(self, resource: str) -> None:
-        """Allow a disabled resource to run again."""
-        self.configuration.disabled.discard(resource)
-        self.on_configuration_changed()
+    def clean_up(self, host: Host) -> None:
+        """Clear the failures of a host."""
+        host.failures.clear()
+        self.wake()
 
-    def on_configuration_changed(self) -> None:
-        """Alert all running nodes and run the scheduler in every partition."""
-        for peer in self.peers.values():
-            if peer.stack == "up":
-                self._alert(peer)
-            self.schedule(peer.partition)
+    # Corosync.
 
-    def _schedule_all(self) -> None:
-        for peer in self.peers.values():
-            self.schedule(peer.partition)
+    def is_link_down(self, host: Host, peer: Host) -> bool:
+        """Return True if Corosync on a host has noticed that it cannot reach a peer."""
+        return self._link_down_at.get((host, peer), self._loop.now + 1) <= self._loop.now
 
-    def clean_up(self, peer: Peer, resource: str, node: str) -> None:
-        """Run `crm_resource --cleanup`: clear the failure, and probe the resource if it failed."""
-        peer.partition.cib.failures.pop((resource, node), None)
-        target = self.peers[node]
-        local = target.resources[resource]
-        is_reachable = target.partition is peer.partition and target.stack == "up"
-        if is_reachable and local.failed and not local.busy:
-            local.role, local.failed, local.busy = "Stopped", False, True
-            self._cancel_monitor(local)
-            self._probe(target, resource)
-        self.schedule(peer.partition)
+    def is_stalled(self, partition: Partition) -> bool:
+        """Return True if a member is missing, so that Corosync delivers no messages."""
+        dc = partition.members[0]
+        return not all(
+            each.partition is partition and self._is_connected(dc, each)
+            for each in partition.members
+        )
 
-    def refresh(self, peer: Peer, resource: str, node: str) -> None:
-        """Run `crm_resource --refresh`: clear a resource's history on a node and probe it."""
-        target = self.peers[node]
-        local = target.resources[resource]
-        if local.busy or target.stack != "up":
-            return
-        peer.partition.cib.failures.pop((resource, node), None)
-        self._set_role(local, "Stopped")
-        local.failed, local.busy = False, True
-        self._cancel_monitor(local)
-        self._probe(target, resource)
+    def has_quorum(self, partition: Partition) -> bool:
+        """Return True if a partition has quorum. Two nodes use Corosync's `two_node` mode."""
+        if len(self.hosts) == 2:
+            return any(host.has_seen_all for host in partition.members)
+        return 2 * len(partition.members) > len(self.hosts)
 
-    def move(self, peer: Peer, resource: str, node: str, seconds: float) -> None:
-        """Run `crm_resource --move --force --lifetime`: prefer a node and ban the active one."""
-        active = [
-            name
-            for name in peer.partition.members
-            if self.peers[name].resources[resource].role != "Stopped"
+    def update_network(self) -> None:
+        """React to a change in which hosts can reach each other."""
+        now, token = self._loop.now, self.options.token_seconds
+        self._link_down_at = {
+            (host, peer): self._link_down_at.get((host, peer))
+            or now + token * self._rng.uniform(0.25, 0.55)
+            for host in self.hosts
+            for peer in self.hosts
+            if peer is not host and not self._is_connected(host, peer)
+        }
+        has_lost_member = any(
+            not self._is_connected(host, member) and not member.has_left_cleanly
+            for host in self.hosts
+            if host.partition and host.is_reachable
+            for member in host.partition.members
+        )
+        # Corosync waits for the token timeout, and at most 1.2 times as long for a consensus.
+        seconds = token * self._rng.uniform(1.0, 2.2) if has_lost_member else self._rng.random()
+        if self._membership_timer:
+            self._membership_timer.cancel()
+        self._membership_timer = self._loop.at(seconds, self._form_memberships)
+
+    def _is_connected(self, host: Host, peer: Host) -> bool:
+        if host is peer:
+            return not host.is_frozen
+        sides = (names for names, count in self._isolated.items() if count)
+        is_same_side = all((host.name in names) == (peer.name in names) for names in sides)
+        return is_same_side and host.is_reachable and peer.is_reachable
+
+    def _form_memberships(self) -> None:
+        running = (Stack.UP, Stack.STOPPING)
+        remaining = [host for host in self.hosts if host.stack in running and not host.is_frozen]
+        while remaining:
+            members = [host for host in remaining if self._is_connected(remaining[0], host)]
+            remaining = [host for host in remaining if host not in members]
+            current = members[0].partition
+            is_unchanged = current and set(current.members) == set(members)
+            if not is_unchanged or any(host.partition is not current for host in members):
+                self._form_partition(members)
+        self.wake()
+
+    def _form_partition(self, members: list[Host]) -> None:
+        # The CIB with the highest epoch wins. Among equals, the election decides.
+        dc = max(members, key=lambda host: (host.cib.epoch, self._rng.random()))
+        previous = [host.partition for host in members if host.partition]
+        absent = {host.name for host in self.hosts if host not in members}
+        dropped = [host for each in previous for host in each.members if host not in members]
+        clean = {host.name for host in dropped if host.has_left_cleanly}
+        clean = absent & clean.union(*(each.clean for each in previous))
+        lost = {host.name for host in dropped}.union(*(each.lost for each in previous))
+        ordered = [dc, *(host for host in members if host is not dc)]
+        partition = Partition(ordered, (lost & absent) - clean, clean)
+        is_merge = len({host.partition for host in members}) > 1
+        joining = [
+            host
+            for host in members
+            # After an election, even the members of the winning partition join again.
+            if host.is_pending
+            or (is_merge and (host.partition is not dc.partition or self._rng.random() < 0.5))
         ]
-        banned = next(
-            (
-                n
-                for n in (*active, self.get_move_constraint(peer.partition, resource)[1])
-                if n != node
-            ),
-            None,
-        )
-        peer.partition.cib.move_constraints[resource] = node, banned, self._loop.now + seconds
-        # Pacemaker runs its scheduler again when a constraint expires.
-        self._loop.at(seconds + 0.1, self._schedule_all)
-        peer.partition.cib.epoch += 1
-        self.schedule(peer.partition)
+        self._log(f"Corosync: new membership: {' '.join(host.name for host in members)}")
+        for host in members:
+            host.partition, host.cib = partition, dc.cib
+            host.has_seen_all |= not absent
+            host.alert.set()
+        for host in joining:
+            host.is_pending = True
+            self._run_later(host, self._rng.uniform(0.5, 3.0), lambda h=host: self._join(h))  # type: ignore[misc]
+        self._record_status(partition)
 
-    def change_bans(self, peer: Peer, arguments: list[str]) -> None:
-        """Run a `cibadmin` command that creates or deletes move bans or merge bans."""
-        cib = peer.partition.cib
-        move_bans = update_move_bans(cib.move_bans, arguments)
-        merge_bans = update_merge_bans(cib.merge_bans, arguments)
-        if (move_bans, merge_bans) == (cib.move_bans, cib.merge_bans):
+    def _join(self, host: Host) -> None:
+        host.is_pending = False
+        if not host.is_probed:
+            self._run_later(host, self._rng.uniform(0.2, 1.0), lambda: self._probe(host))
+
+    def _probe(self, host: Host) -> None:
+        host.is_probed = True
+        self._monitor(host)
+
+    # Pacemaker.
+
+    def list_unclean(self, partition: Partition) -> list[Host]:
+        """Return the hosts that must be fenced, including those that were never seen."""
+        absent = (host for host in self.hosts if host not in partition.members)
+        has_fencing = self.options.fencing != "none"
+        return [host for host in absent if has_fencing and host.name not in partition.clean]
+
+    def is_idle(self, partition: Partition) -> bool:
+        """Return True if the DC neither plans nor runs any action."""
+        is_waiting = partition.fencing or self.is_stalled(partition) or self._is_busy(partition)
+        return not partition.is_scheduling and not is_waiting
+
+    def is_allowed(self, host: Host, cib: Cib) -> bool:
+        """Return True if no setting and no failure keeps the service off a host."""
+        is_excluded = host.name in cib.standby | cib.banned or cib.is_disabled
+        has_failed_start = any(failure.is_start for failure in host.failures.values())
+        return host.stack is Stack.UP and not is_excluded and not has_failed_start
+
+    def may_run_resources(self, partition: Partition) -> bool:
+        """Return True unless a partition must stop its resources for lack of quorum."""
+        return self.has_quorum(partition) or not self.options.stops_without_quorum
+
+    def wake(self) -> None:
+        """Let each partition record its status and run its scheduler soon."""
+        for partition in dict.fromkeys(host.partition for host in self.hosts):
+            if partition and not partition.is_scheduling:
+                partition.is_scheduling = True
+                self._loop.at(self._rng.uniform(0.02, 0.2), lambda p=partition: self._run_dc(p))  # type: ignore[misc]
+
+    def _run_dc(self, partition: Partition) -> None:
+        partition.is_scheduling = False
+        if not self.is_stalled(partition):
+            self._fence_unclean_hosts(partition)
+            if not self._is_busy(partition):
+                self._schedule(partition)
+            self._record_status(partition)
+
+    @staticmethod
+    def _is_busy(partition: Partition) -> bool:
+        return any(
+            host.is_pending
+            or not host.is_probed
+            or {"starting", "stopping"} & {*host.states.values()}
+            for host in partition.members
+        )
+
+    @staticmethod
+    def _record_status(partition: Partition) -> None:
+        states = {
+            host.name: {
+                part: "started" if state == "crashed" else state
+                for part, state in host.states.items()
+            }
+            for host in partition.members
+            if host.is_probed
+        }
+        failures = {host.name: tuple(host.failures.values()) for host in partition.members}
+        partition.updates += (states, failures) != (partition.states, partition.failures)
+        partition.states, partition.failures = states, failures
+
+    def _schedule(self, partition: Partition) -> None:
+        """Begin the next operations, or let a host finish its shutdown."""
+        is_managed = not partition.members[0].cib.is_in_maintenance
+        for host in partition.members:
+            if host.stack is Stack.STOPPING and not (host.is_active and is_managed):
+                host.has_left_cleanly = True
+                self.kill(host)
+                return
+        if not is_managed:
             return
-        cib.move_bans, cib.merge_bans, cib.epoch = move_bans, merge_bans, cib.epoch + 1
-        for expires_at in (*(ban.expires_at for ban in move_bans.values()), *merge_bans.values()):
-            seconds = max(0.0, expires_at - EPOCH_SECONDS - self.now)
-            self._loop.at(seconds + 0.1, self._schedule_all)
-        for name, (_, banned, until) in cib.move_constraints.items():
-            if f"'cli-prefer-{name}'" in arguments[-1]:
-                cib.move_constraints[name] = None, banned, until
-        self.schedule(peer.partition)
+        target = self._choose_node(partition)
+        to_stop = [
+            host
+            for host in partition.members
+            if host.is_active and (host is not target or "failed" in host.states.values())
+        ]
+        for host in to_stop:
+            part = next(part for part in reversed(host.states) if host.states[part] != "stopped")
+            self._begin_operation(host, part, "stopping", self._rng.uniform(*STOP_SECONDS))
+        if target and not to_stop and not self.list_unclean(partition):
+            stopped = [part for part, state in target.states.items() if state == "stopped"]
+            if stopped:
+                seconds = self.options.start_seconds if len(stopped) == 1 else 0.1
+                self._begin_operation(target, stopped[0], "starting", seconds)
 
-    def query_dc(self, partition: Partition) -> str:
-        """Return the DC's state as `crmadmin` prints it, or "" if the DC does not respond."""
-        if not self._is_dc_running(partition):
-            return ""
-        if self.now < partition.ready_at:
-            return "S_INTEGRATION"
-        has_operations = any(is_busy(self.peers[name]) for name in partition.members)
-        return "S_TRANSITION_ENGINE" if has_operations else "S_IDLE"
+    def _choose_node(self, partition: Partition) -> Host | None:
+        cib = partition.members[0].cib
+        active = [host for host in partition.members if host.is_active]
+        # Stickiness does not apply to a resource that is active on multiple nodes.
+        current = active[0] if len(active) == 1 else None
 
-    def clear(self, peer: Peer, resource: str, node: str) -> None:
-        """Run `crm_resource --clear` for one node, which also removes an operator's ban."""
-        if self.configuration.bans.pop((resource, node), 0):
-            self.on_configuration_changed()
-        preferred, banned, until = peer.partition.cib.move_constraints.pop(
-            resource, (None, None, 0.0)
-        )
-        remaining = preferred if preferred != node else None, banned if banned != node else None
-        if any(remaining):
-            peer.partition.cib.move_constraints[resource] = (*remaining, until)
-        peer.partition.cib.epoch += 1
-        self.schedule(peer.partition)
+        def rank(host: Host) -> tuple[int, bool, int]:
+            score = (host.name == cib.preferred_node) + self.options.stickiness * (host is current)
+            return score, host is current, -host.number
 
-    def build_view(self, peer: Peer) -> ClusterView:
-        """Return what `crm_mon` shows on a node, in the form that the agent's parser produces."""
-        return build_view(self, peer)
+        allowed = [
+            host
+            for host in partition.members
+            if self.is_allowed(host, cib) and (cib.move is None or cib.move[1] == host.name)
+        ]
+        return max(allowed, key=rank, default=None) if self.may_run_resources(partition) else None
+
+    def _begin_operation(self, host: Host, part: str, state: str, seconds: float) -> None:
+        def finish() -> None:
+            host.states[part] = "started" if state == "starting" else "stopped"
+            if state == "starting" and host.broken_starts and part == self.options.parts[-1]:
+                host.states[part] = "failed"
+                host.failures[part] = Failure(part, 1_000_000, is_start=True)
+            self._log(f"{host.name}: {part} is {host.states[part]}")
+            host.alert.set()
+
+        host.states[part] = state
+        if state == "starting" and part == self.options.parts[0]:
+            self.on_start(host)
+        self._run_later(host, seconds, finish)
+
+    def _monitor(self, host: Host) -> None:
+        for part in [part for part, state in host.states.items() if state == "crashed"]:
+            earlier = host.failures.get(part, Failure(part, 0))
+            host.states[part] = "failed"
+            host.failures[part] = earlier._replace(fail_count=earlier.fail_count + 1)
+        host.alert.set()
+
+    def _fence_unclean_hosts(self, partition: Partition) -> None:
+        for target in self.list_unclean(partition) if self.has_quorum(partition) else ():
+            if target.name not in partition.fencing:
+                partition.fencing[target.name] = "pending"
+                self._begin_fencing(partition.members[0], target)
+
+    def _begin_fencing(self, host: Host, target: Host) -> None:
+        """Fence a target. An attempt that has begun continues even if the target returns."""
+
+        def finish() -> None:
+            partition = host.partition
+            assert partition is not None
+            if host.broken_fencing or host.is_fenced:
+                if target in self.list_unclean(partition):
+                    partition.fencing[target.name] = "failed"
+                    self._begin_fencing(host, target)
+                return
+            self._log(f"{host.name}: {target.name} is fenced")
+            partition.fencing.pop(target.name, None)
+            partition.lost.discard(target.name)
+            partition.clean.add(target.name)
+            for member in partition.members:
+                member.alert.set()
+            target.is_fenced = True
+            if self.options.fencing == "power":
+                self.power_off(target)
+            self.update_network()
+
+        self._run_later(host, self._rng.uniform(*FENCING_SECONDS), finish)
+
+    def _run_later(self, host: Host, seconds: float, action: Callable[[], None]) -> None:
+        """Finish an action of a host's Pacemaker, unless that Pacemaker ends first."""
+        lifetime = host.lifetime
+
+        def run() -> None:
+            if host.lifetime != lifetime:
+                return
+            if host.is_frozen:
+                self._loop.at(0.5, run)
+                return
+            action()
+            self.wake()
+
+        self._loop.at(seconds, run)

@@ -13,16 +13,12 @@ from typing import TYPE_CHECKING, Any, cast
 
 from botocore.config import Config
 from botocore.exceptions import ClientError, ReadTimeoutError
+from eip_arbiter.aws.clients import EC2_CONFIG, EC2_RECONCILER_CONFIG, EC2_ROUTE_READ_CONFIG
+from eip_arbiter.aws.routes import RouteProvider
+from eip_arbiter.ports import Association
 
 from tests.simulation.model import clock
-from tests.simulation.model.ports import SimulatedClient
-from tests.simulation.product import (
-    EC2_CONFIG,
-    EC2_RECONCILER_CONFIG,
-    EC2_ROUTE_READ_CONFIG,
-    Association,
-    RouteProvider,
-)
+from tests.simulation.model.lambda_runtime import SimulatedClient
 
 if TYPE_CHECKING:
     from mypy_boto3_ec2 import EC2Client
@@ -32,8 +28,6 @@ if TYPE_CHECKING:
 
 DESCRIBE_SECONDS, CHANGE_SECONDS, SLOW_SECONDS = (0.1, 0.4), (0.2, 0.9), (1.0, 5.0)
 LATE_SECONDS = (5.0, 120.0)
-INVOCATION_FAILURES = ("invocation_crash", "invocation_stall")
-"""These failures are drawn again for each call, because one move consists of many calls."""
 
 BAD_REQUEST, FORBIDDEN, DRY_RUN, UNAVAILABLE = 400, 403, 412, 503
 
@@ -73,7 +67,6 @@ class RouteClient(SimulatedClient):
         table_id, interface_id = parameters["RouteTableId"], parameters["NetworkInterfaceId"]
         destination = parameters["DestinationCidrBlock"]
         snapshot = self.invocation().snapshot
-        cluster_id = snapshot.cluster_id if snapshot else ""
         addresses = snapshot.addresses.values() if snapshot else ()
         terms = [a.term for a in addresses if f":{destination}=" in a.allocation_id]
         term = (*terms, 0)[0]
@@ -82,16 +75,15 @@ class RouteClient(SimulatedClient):
             self._validate_change(operation, table_id, destination, interface_id)
             if parameters.get("DryRun"):
                 raise _build_error(operation, "DryRunOperation", DRY_RUN)
-            change = self._tables.change(
+            self._tables.change(
                 self._loop.now,
                 table_id,
                 destination,
                 interface_id,
                 term=term,
                 requested_at=requested_at,
-                lag=region.rng.uniform(0.2, region.metadata_lag_seconds),
+                lag=region.draw_metadata_lag(),
             )
-            region.observer.on_route_changed(cluster_id, change)
             return {"Return": True}
 
         return self._call(operation, CHANGE_SECONDS, execute, is_write=not parameters.get("DryRun"))
@@ -103,7 +95,7 @@ class RouteClient(SimulatedClient):
         target = self._tables.target(table_id, destination)
         if target is None:
             raise _build_error(operation, "InvalidRouteTableID.NotFound", BAD_REQUEST)
-        if self._tables.is_forbidden(table_id):
+        if self._tables.forbidden[table_id]:
             raise _build_error(operation, "UnauthorizedOperation", FORBIDDEN)
         if self._region.ec2.refused[interface_id] > 0:
             raise _build_error(operation, "InvalidNetworkInterfaceID.NotFound", BAD_REQUEST)
@@ -129,20 +121,11 @@ class RouteClient(SimulatedClient):
             ReadTimeoutError: The client timed out. The call may still take effect.
         """
         region, error_rates, invocation = self._region, self._region.error_rates, self.invocation()
-        invocation.calls += 1
-        number = invocation.calls
-        for planned_failure in INVOCATION_FAILURES:
-            if error_rates.should_inject(planned_failure):
-                when = region.rng.choice(("before", "after"))
-                invocation.planned_failure, invocation.fails_at_call = (
-                    f"{planned_failure}_{when}",
-                    number,
-                )
-        self._inject_failure(invocation, "before", number)
+        self._inject_failure(invocation)
         seconds = region.rng.uniform(*latency_range)
         if error_rates.should_inject("ec2_slow"):
             seconds += region.rng.uniform(*SLOW_SECONDS)
-        if error_rates.should_inject("ec2_error") or (is_write and self._consume_throttle()):
+        if error_rates.should_inject("ec2_error"):
             self.wait(invocation, min(seconds, self._timeout_seconds))
             raise _build_error(operation, "RequestLimitExceeded", UNAVAILABLE)
         if is_write and error_rates.should_inject("ec2_late"):
@@ -159,13 +142,8 @@ class RouteClient(SimulatedClient):
         if is_write and error_rates.should_inject("ec2_lost_reply"):
             self.wait(invocation, self._timeout_seconds - seconds)
             raise ReadTimeoutError(endpoint_url="ec2.example")
-        self._inject_failure(invocation, "after", number)
+        self._inject_failure(invocation)
         return response
-
-    def _consume_throttle(self) -> bool:
-        is_throttled = self._region.ec2.calls_to_throttle > 0
-        self._region.ec2.calls_to_throttle -= is_throttled
-        return is_throttled
 
 
 def _execute_late(execute: Callable[[], object]) -> None:
@@ -207,7 +185,6 @@ class ObservedRoutes(RouteProvider):
         allow_reassociation: bool = True,
         trust_describe: bool = False,
     ) -> str:
-        self._region.observer.on_ec2_call("associate", allocation_id)
         self._region.observer.on_associate_call(self._simulated_client.invocation(), allocation_id)
         return super().associate(
             allocation_id,

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 
 _KEY = "transition-key='1:1:0:6d9b1c1e-0000-4000-8000-000000000000'"
 _MAGIC = "transition-magic='0:{rc};1:1:0:6d9b1c1e-0000-4000-8000-000000000000'"
+_DIGEST = "op-digest='f2317cad3d54cec5d7d7aa7d0bf35cf8'"
+"""The digest of an empty parameter list. Without a digest, Pacemaker restarts the resource."""
 
 
 def primitive(name: str, meta: str = "", kind: str = "Dummy") -> str:
@@ -31,11 +34,34 @@ def op_history(name: str, *, task: str = "start", rc: int = 0, kind: str = "Dumm
     """Return the history entry of a resource whose last operation on a node was `task`."""
     attempt = f"{_KEY} {_MAGIC.format(rc=rc)} call-id='5' rc-code='{rc}' op-status='0' interval='0'"
     operation = f"operation_key='{name}_{task}_0' operation='{task}' {attempt}"
-    times = "last-rc-change='1700000000' exec-time='1' queue-time='0'"
+    times = f"last-rc-change='1700000000' exec-time='1' queue-time='0' {_DIGEST}"
     return (
         f"<lrm_resource id='{name}' type='{kind}' class='ocf' provider='pacemaker'>"
         f"<lrm_rsc_op id='{name}_last_0' {operation} {times}/></lrm_resource>"
     )
+
+
+def add_pending(history: str, name: str, task: str) -> str:
+    """Return a resource's history entry with an operation that is still in progress."""
+    key = "9:9:0:00000000-0000-0000-0000-000000000000"
+    operation = (
+        f"<lrm_rsc_op id='{name}_last_0' operation_key='{name}_{task}_0' operation='{task}' "
+        f"transition-key='{key}' transition-magic='-1:193;{key}' call-id='-1' rc-code='193' "
+        "op-status='-1' interval='0' last-rc-change='1700000100' exec-time='0' queue-time='0'/>"
+    )
+    # Pacemaker overwrites the entry of the last operation.
+    return re.sub(f"<lrm_rsc_op id='{name}_last_0'[^>]*>", operation, history)
+
+
+def colocate(dependent: str, primary: str, options: str = "", score: str = "INFINITY") -> str:
+    """Return a colocation constraint. `options` are more XML attributes."""
+    names = f"id='{dependent}-{primary}-{score}' rsc='{dependent}' with-rsc='{primary}'"
+    return f"<rsc_colocation {names} score='{score}' {options}/>"
+
+
+def locate(resource: str, node: str, score: str = "-INFINITY", name: str = "location") -> str:
+    """Return a location constraint, which is a ban by default."""
+    return f"<rsc_location id='{name}' rsc='{resource}' node='{node}' score='{score}'/>"
 
 
 def cib(

@@ -1,57 +1,70 @@
-"""Fakes of AWS, instance metadata (IMDS) and the cluster commands for testing a real agent.
+"""Fakes of AWS and instance metadata (IMDS), and a node that runs the real daemon against them.
 
-The fake arbiter has no failover logic. It grants or refuses claims as the test specifies.
+The fake arbiter has no failover logic. It grants or ignores claims as the test specifies. The
+cluster manager is the demo's fake, but the test sets its status.
 """
 
 from __future__ import annotations
 
+import calendar
 import contextlib
 import json
 import os
+import pkgutil
 import signal
-import socket
 import subprocess
 import sys
 import threading
 import time
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from eip_agent import timing
-from eip_agent.aws.client import Credentials
+from eip_agent.arbiter import AwsArbiterClient
+from eip_agent.aws.client import AwsClock, Credentials
+from eip_agent.aws.imds import CredentialCache, Identity, ImdsClient
 from eip_agent.config import Settings
-from eip_agent.tools.status import query_agent
 from eip_contract.envelope import parse_envelope
-from eip_contract.report import SCHEMA_VERSION, parse_report
-from eip_contract.state import CHECK_SORT_KEY, FINDINGS, to_attribute
+from eip_contract.report import (
+    SCHEMA_VERSION,
+    NodeReport,
+    PacemakerStatus,
+    ResourceState,
+    parse_report,
+)
+from eip_contract.state import to_attribute
+
+from tools.lab.simulated.node import LAUNCHER, NodeStatus, SimulatedNode
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
-    from eip_contract.report import NodeReport
-
 ROOT = Path(__file__).parents[3]
-RESOURCE_AGENT = ROOT / "node_agent/ocf/eip"
 ME, PEER = "i-0aaaaaaaaaaaaaaa1", "i-0bbbbbbbbbbbbbbb2"
 PUBLIC_IP = "203.0.113.7"
 KEYS = Credentials("AKIDEXAMPLE", "wJalrXUtnFEMI/K7MDENG", "token+/=")
 SOURCE_DIRS = "layers/contract/src", "node_agent/src"
+MAX_SIGNATURE_SKEW_SECONDS = 300
+STANDBY = NodeStatus(
+    "online",
+    members={"n1": 1, "n2": 2},
+    resource_states={"n2": "started"},
+    instance_ids=(ME, PEER),
+    preferred_node="n1",
+)
+"""The initial status, in which the agent has no reason to change the cluster or to poll it fast."""
 
 
 @dataclass
 class FakeRegion:
     """The state of the fake AWS services. Tests may change it while the agent runs."""
 
-    holder: str | None = None
+    holder: str | None = PEER
     term: int = 1
     phase: str = "settled"
     grants_claims: bool = True
     failover_request: dict[str, Any] | None = None
-    reply_reason: str = ""
-    """The reason code in the arbiter's reply to a waiting start."""
-    findings_json: str = ""
     """The findings of the arbiter's periodic check, as JSON."""
     cluster_exists: bool = True
     untagged: bool = False
@@ -68,22 +81,17 @@ class FakeRegion:
     metadata_up: bool = True
     metadata_faults: dict[str, tuple[int, str] | None] = field(default_factory=dict)
     """The status and body that IMDS returns for paths with a given suffix. None hangs."""
-    metadata_sends_date: bool = True
-    aws_sends_date: bool = True
     stored_report_number: tuple[int, int] | None = None
-    """Overrides the incarnation and sequence number that the table stores for this node."""
-
+    """The incarnation and sequence number of this node's newest report. Older ones are dropped."""
     private_ip_index: int = 0
     """`NO_PRIVATE_IP` for an overlay IP."""
 
     clock_offset_seconds: float = 0.0
     token: str = "token"
-    queued_public_ips: list[list[str]] = field(default_factory=list)
-    """Address lists that IMDS returns, one per read, before it returns `public_ips`."""
     reports: list[NodeReport] = field(default_factory=list)
     function_url_reports: list[NodeReport] = field(default_factory=list)
     """The reports that arrived via the function URL."""
-    reads: list[bool] = field(default_factory=list)
+    state_reads: int = 0
     metadata_reads: int = 0
     """The number of IMDS requests for the public addresses."""
     rewrite_response: Callable[[int, bytes], Iterator[bytes]] | None = None
@@ -92,10 +100,9 @@ class FakeRegion:
 
     def build_item(self) -> dict[str, Any]:
         """Return the cluster's status as a DynamoDB item."""
-        last = self.reports[-1] if self.reports else None
         records = {PEER: {"i": 1, "s": self.peer_seq, "n": "n2"}}
-        if last is not None and not self.untagged:
-            incarnation, seq = self.stored_report_number or (last.incarnation, last.seq)
+        if self.stored_report_number and not self.untagged:
+            incarnation, seq = self.stored_report_number
             records[ME] = {"i": incarnation, "s": seq, "n": "n1"}
         address = {
             "al": "eipalloc-0123456789abcdef0",
@@ -105,23 +112,12 @@ class FakeRegion:
             "pub": PUBLIC_IP,
             "i": self.private_ip_index,
             "o": self.failover_request,
-            "an": self._build_replies(last) if last else {},
         }
         places = {ME: ("eni-0aaaaaaaaaaaaaaa1", "10.0.0.10"), PEER: ("eni-0b", "10.0.1.10")}
         members = {i: {"e": eni, "ip": [ip], "ta": True} for i, (eni, ip) in places.items()}
         item = {"sc": self.schema_version, "v": 1, "m": members, "r": records}
         item["a"] = {self.resource: address}
         return {name: to_attribute(value) for name, value in item.items()}
-
-    def _build_replies(self, last: NodeReport) -> dict[str, Any]:
-        """Return the reply to a claim. A refused node may retry unless it has lost its peer."""
-        resource_state = last.resources.get(self.resource)
-        if resource_state is None or resource_state.claim is None:
-            return {}
-        reason = (
-            self.reply_reason if last.pending_claims else "partition" if last.suspects else "free"
-        )
-        return {ME: [reason, last.incarnation, last.seq, 0]} if reason else {}
 
     def receive_event(self, entry: Mapping[str, Any]) -> None:
         event = {
@@ -143,6 +139,9 @@ class FakeRegion:
         if not self.processes_reports:
             return
         with self.lock:
+            if (report.incarnation, report.seq) <= (self.stored_report_number or (0, -1)):
+                return
+            self.stored_report_number = report.incarnation, report.seq
             self.reports.append(report)
             if self.grants_claims and report.pending_claims and self.holder != report.instance_id:
                 self.holder, self.term = report.instance_id, self.term + 1
@@ -163,14 +162,11 @@ class _Handler(BaseHTTPRequestHandler):
     def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - inherited name
         """Suppress the access log."""
 
+    def handle(self) -> None:
+        with contextlib.suppress(ConnectionError):  # The agent may time out or be killed.
+            super().handle()
+
     def date_time_string(self, timestamp: float | None = None) -> str:
-        sends_date = (
-            self.region.aws_sends_date
-            if self.command == "POST"
-            else self.region.metadata_sends_date
-        )
-        if not sends_date:
-            return ""
         at = time.time() if timestamp is None else timestamp
         return super().date_time_string(at + self.region.clock_offset_seconds)
 
@@ -182,16 +178,15 @@ class _Handler(BaseHTTPRequestHandler):
             self.close_connection = True
         elif region.behavior == "hang":
             time.sleep(3)
+        elif self._has_expired_signature():
+            self._send(400, json.dumps({"__type": "x#InvalidSignatureException"}))
         elif region.behavior == "throttle":
             self._send(400, json.dumps({"__type": "x#ThrottlingException", "message": "slow"}))
         elif service == "url":
             region.receive_via_function_url(request)
             self._send(200, json.dumps({"Item": region.build_item()}))
-        elif target.endswith("GetItem") and request["Key"]["sk"]["S"] == CHECK_SORT_KEY:
-            item = {"Item": {FINDINGS: {"S": region.findings_json}}} if region.findings_json else {}
-            self._send(200, json.dumps(item))
         elif target.endswith("GetItem"):
-            region.reads.append(request["ConsistentRead"])
+            region.state_reads += 1
             self._send(
                 200, json.dumps({"Item": region.build_item()} if region.cluster_exists else {})
             )
@@ -203,6 +198,11 @@ class _Handler(BaseHTTPRequestHandler):
                 region.receive_event(entry)
             self._send(200, json.dumps({"FailedEntryCount": 0, "Entries": [{"EventId": "e"}]}))
 
+    def _has_expired_signature(self) -> bool:
+        signed_at = calendar.timegm(time.strptime(self.headers["X-Amz-Date"], "%Y%m%dT%H%M%SZ"))
+        skew = signed_at - time.time() - self.region.clock_offset_seconds
+        return abs(skew) > MAX_SIGNATURE_SKEW_SECONDS
+
     def do_PUT(self) -> None:
         self._send(200 if self.region.metadata_up else 503, self.region.token)
 
@@ -213,14 +213,8 @@ class _Handler(BaseHTTPRequestHandler):
             if self.path.endswith(suffix):
                 return self._send(*response) if response else time.sleep(3)
         base = "/latest/meta-data/"
-        is_public_ip_read = self.path.endswith("public-ipv4s")
-        self.region.metadata_reads += is_public_ip_read
-        queued = (
-            self.region.queued_public_ips.pop(0)
-            if is_public_ip_read and self.region.queued_public_ips
-            else None
-        )
-        ips = "\n".join(self.region.public_ips if queued is None else queued)
+        self.region.metadata_reads += self.path.endswith("public-ipv4s")
+        ips = "\n".join(self.region.public_ips)
         document = {
             "instanceId": ME,
             "region": "eu-central-1",
@@ -238,16 +232,10 @@ class _Handler(BaseHTTPRequestHandler):
             f"{base}services/partition": "aws",
             f"{base}network/interfaces/macs/": "02:00:00:00:00:01/",
             f"{base}network/interfaces/macs/02:00:00:00:00:01/public-ipv4s": ips,
-            f"{base}network/interfaces/macs/02:00:00:00:00:01/local-ipv4s": "10.0.0.10\n10.0.0.11",
-            f"{base}network/interfaces/macs/02:00:00:00:00:01/interface-id": f"eni-{ME[2:]}",
             f"{base}services/domain": "amazonaws.com",
             f"{base}iam/security-credentials/": "node",
             f"{base}iam/security-credentials/node": json.dumps(credentials),
         }
-        if ips:
-            associations = f"{base}network/interfaces/macs/02:00:00:00:00:01/ipv4-associations/"
-            responses[associations] = "\n".join(f"{ip}/" for ip in ips.split())
-            responses |= {f"{associations}{ip}": "10.0.0.10" for ip in ips.split()}
         if not self.region.metadata_up:
             return self._send(503, "")
         text = responses.get(self.path)
@@ -268,34 +256,29 @@ class _Handler(BaseHTTPRequestHandler):
 
 
 class FakeNode:
-    """A real agent in a temporary directory, with fake cluster commands and fake AWS services."""
+    """The node n1, which runs the real daemon with fake AWS services and a fake cluster manager.
+
+    Attributes:
+        region: The state of the fake AWS services.
+        url: The endpoint of all fake services, including IMDS and the function URL.
+        machine: The node's files and processes.
+        python: The interpreter that runs the agent.
+        extra_environment: Variables to add to the environment of new processes.
+        process: The daemon, once it has been started.
+    """
 
     def __init__(self, folder: Path) -> None:
-        self.folder, self.region = folder, FakeRegion()
+        self.region, self.machine = FakeRegion(), SimulatedNode(folder)
+        self.folder, self.config, self.run_dir = folder, self.machine.config, self.machine.run_dir
         self.python = sys.executable
         self.extra_environment: dict[str, str] = {}
-        self._patch = ""
-        self._timing: dict[str, float] = {}
+        self.process: subprocess.Popen[bytes] | None = None
         handler = type("Handler", (_Handler,), {"region": self.region})
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), handler)
         self._server.daemon_threads = True
         threading.Thread(target=self._server.serve_forever, args=(0.05,), daemon=True).start()
         self.url = f"http://127.0.0.1:{self._server.server_address[1]}"
-        self.config = folder / "agent.conf"
-        self.socket = folder / "run/agent.sock"
-        self.process: subprocess.Popen[bytes] | None = None
-        self.resource_state, self.peer_online = "Stopped", True
-        self.peer_runs, self.peer_expected, self.start_failed = False, True, False
-        self.links_up = True
-        self.write_cluster()
-        for name in ("crm_mon", "crm_resource", "cfgtool", "corosync-quorumtool", "attrd_updater"):
-            self._install_command(name)
-        # The fake scheduler plans no changes, even when a node fails.
-        for name in ("cibadmin", "crm_simulate"):
-            self._install_command(name)
-        parts = "<crm_config/><nodes/><resources/><constraints/>"
-        cib = f"<cib validate-with='x'><configuration>{parts}</configuration><status/></cib>"
-        self._replace("cibadmin.out", cib)
+        self.machine.write_status(STANDBY)
         self.write_config()
 
     def write_config(self, **overrides: object) -> None:
@@ -306,96 +289,55 @@ class FakeNode:
             "endpoint_url": self.url,
             "metadata_endpoint": self.url,
             "node_name": "n1",
-            "socket": self.socket,
-            "state_dir": self.folder / "state",
-            "corosync_cfgtool": self.folder / "cfgtool",
+            "run_dir": self.run_dir,
             **overrides,
         }
         lines = [f"{name} = {value}" for name, value in values.items()]
         self.config.write_text("[agent]\n" + "\n".join(lines) + "\n")
 
-    def replace_command(self, name: str, script: str) -> None:
-        """Make the command `name` run a shell script for this node's agent."""
-        (self.folder / name).write_text(f"#!/bin/sh\n{script}\n")
-        (self.folder / name).chmod(0o755)
+    def write_cluster(self, *, alert: bool = True, **changes: Any) -> None:
+        """Change fields of the cluster's `NodeStatus`, and make the agent poll."""
+        self.machine.write_status(replace(self.machine.status, **changes))
+        if alert:
+            self.machine.send_alert()
+
+    def run_service_on(self, node: str) -> None:
+        """Make the cluster show that the service runs only on this node."""
+        self.write_cluster(resource_states={node: "started"})
 
     def patch_agent(self, code: str) -> None:
-        """Run Python code at the start of each `eip-agent` process that this node starts."""
-        self._patch = code
-        self._write_startup_code()
+        """Run Python code at the start of each process that this node starts from now on."""
+        with (self.folder / "sitecustomize.py").open("a") as file:
+            file.write(f"{code}\n")
 
-    def patch_timing(self, **seconds: float) -> None:
-        """Replace constants in `eip_agent.timing`, by name. Call this before `start`."""
-        self._timing.update(seconds)
-        self._write_startup_code()
-
-    def shorten_delay(self, module: str, constant: str, seconds: float) -> None:
-        """Shorten a delay that another module of the agent defines. Call this before `start`."""
-        name = f"eip_agent.{module}.{constant}"
-        self.patch_agent(f"import eip_agent.{module}\n{name} = min({name}, {seconds})\n")
-
-    def _write_startup_code(self) -> None:
-        # The timing constants come first, because other modules copy them when they are imported.
-        assert self._timing.keys() <= vars(timing).keys()
-        code = f"import eip_agent.timing\nvars(eip_agent.timing).update({self._timing})\n"
-        (self.folder / "sitecustomize.py").write_text(code + self._patch)
-        self.extra_environment["PYTHONPATH"] = f"{self.folder}:{self.environment()['PYTHONPATH']}"
-
-    def _install_command(self, name: str) -> None:
-        path = self.folder / name
-        records_calls = name in ("crm_resource", "attrd_updater", "cibadmin")
-        log = f'echo "$@" >> {self.folder}/{name}.calls' if records_calls else ":"
-        path.write_text(f"#!/bin/sh\n{log}\n[ ! -e {path}.out ] || exec cat {path}.out\n")
-        path.chmod(0o755)
-
-    def write_cluster(self, **changes: Any) -> None:
-        """Set the given attributes and regenerate the output of the fake cluster commands."""
-        self.__dict__.update(changes)
-        places = ['<node name="n1" id="1"/>'] if self.resource_state != "Stopped" else []
-        places += ['<node name="n2" id="2"/>'] if self.peer_runs else []
-        role = "Started" if self.peer_runs else self.resource_state
-        failure = '<failure op_key="eip_start_0" node="n1"/>' if self.start_failed else ""
-        flag = str(self.peer_online).lower()
-        expected = str(self.peer_expected).lower()
-        self._replace(
-            "crm_mon.out",
-            f"""<pacemaker-result><summary>
-            <current_dc name="n1" with_quorum="true"/></summary><nodes>
-            <node name="n1" id="1" online="true" expected_up="true"/>
-            <node name="n2" id="2" online="{flag}" expected_up="{expected}"/></nodes>
-            <resources><resource id="eip" resource_agent="ocf:eip-arbiter:eip" role="{role}"
-            failed="false">{"".join(places)}</resource>
-            </resources><failures>{failure}</failures><status code="0"/></pacemaker-result>""",
-        )
-        reach = "reachable" if self.links_up else "not reachable"
-        self._replace("cfgtool.out", f"Local node ID 1, transport knet\nnodeid: 2 {reach}\n")
-        self._replace("corosync-quorumtool.out", "Flags:            2Node Quorate WaitForAll\n")
-
-    def _replace(self, name: str, text: str) -> None:
-        (self.folder / f"{name}.new").write_text(text)
-        (self.folder / f"{name}.new").replace(self.folder / name)
+    def set_constant(self, name: str, value: float) -> None:
+        """Replace a constant such as `schedule.FAST_SECONDS`, in that module only."""
+        pkgutil.resolve_name(f"eip_agent.{name}")  # This fails if the constant does not exist.
+        self.patch_agent(f"import eip_agent.daemon\neip_agent.{name} = {value}")
 
     def environment(self) -> dict[str, str]:
-        paths = ":".join(str(ROOT / part) for part in SOURCE_DIRS)
-        command_path = f"{self.folder}{os.pathsep}{os.environ['PATH']}"
+        paths = [self.folder, *(ROOT / part for part in SOURCE_DIRS)]
         return {
-            "PATH": command_path,
-            "PYTHONPATH": paths,
-            "OCF_ROOT": str(self.folder),
+            "PATH": f"{self.folder}{os.pathsep}{os.environ['PATH']}",
+            "PYTHONPATH": os.pathsep.join(map(str, paths)),
             **self.extra_environment,
         }
 
+    def spawn(self) -> subprocess.Popen[bytes]:
+        """Start the daemon with an empty log, and return immediately."""
+        (self.folder / "agent.log").write_text("")
+        command = [self.python, str(LAUNCHER), str(self.config)]
+        self.process = self.machine.spawn(command, log="agent.log", env=self.environment())
+        return self.process
+
     def start(self) -> None:
-        """Start the agent. Wait until it is ready and, if AWS is reachable, has sent a report."""
-        with (self.folder / "agent.log").open("ab") as log:
-            self.process = subprocess.Popen(
-                [self.python, "-m", "eip_agent", "run", "--config", str(self.config)],
-                env=self.environment(),
-                stdout=log,
-                stderr=subprocess.STDOUT,
-            )
-        before = len(self.region.reports)
-        wait_until(lambda: "The agent is ready" in self.log(), "the agent is ready")
+        """Start the daemon. Wait until it is ready and, if AWS is reachable, has sent a report."""
+        before, process = len(self.region.reports), self.spawn()
+        wait_until(
+            lambda: "The agent is ready" in self.log() or process.poll() is not None,
+            "the agent is ready",
+        )
+        assert process.poll() is None, self.log()
         if self.region.behavior == "ok" and "events" not in self.region.unreachable_services:
             wait_until(lambda: len(self.region.reports) > before, "its first report arrives")
 
@@ -403,64 +345,31 @@ class FakeNode:
         return (self.folder / "agent.log").read_text()
 
     def stop(self, signal_number: int = signal.SIGTERM) -> int:
-        """Stop the agent, clear its log, and return its exit code."""
+        """Send a signal to the daemon, and return its `returncode`."""
         assert self.process is not None
         self.process.send_signal(signal_number)
-        status = self.process.wait(10)
-        self.process = None
-        with (self.folder / "agent.log").open("a") as log:
-            log.truncate(0)
-        return status
+        return self.process.wait(30)
 
     def close(self) -> None:
-        if self.process is not None:
-            self.process.kill()
-            self.process.wait(10)
+        self.machine.power_off()
         self._server.shutdown()
         self._server.server_close()
 
-    def run_action(self, action: str, **environment: str) -> subprocess.CompletedProcess[str]:
-        """Run an action of the resource agent as Pacemaker would."""
+    def run_command(self, *arguments: str) -> subprocess.CompletedProcess[str]:
+        """Run `eip-agent` with these arguments and this node's configuration file."""
+        command = [self.python, "-m", "eip_agent", *arguments, "--config", str(self.config)]
         return subprocess.run(
-            [RESOURCE_AGENT, action],
-            env=self.ocf_environment() | environment,
-            text=True,
-            capture_output=True,
-            timeout=40,
-            check=False,
+            command, env=self.environment(), capture_output=True, text=True, timeout=60, check=False
         )
 
-    def ocf_environment(self) -> dict[str, str]:
-        return {
-            "PATH": os.environ["PATH"],
-            "OCF_RESOURCE_INSTANCE": "eip",
-            "OCF_ROOT": "/usr/lib/ocf",
-            "OCF_RESKEY_socket": str(self.socket),
-            "HA_RSCTMP": str(self.folder / "rsctmp"),
-            "OCF_RESKEY_CRM_meta_timeout": "20000",
-            "AWS_EC2_METADATA_SERVICE_ENDPOINT": self.url,
-        }
+    def wait_for_report(self, condition: Callable[[NodeReport], object], what: str) -> NodeReport:
+        """Wait for a report that meets a condition. Only the newest and later reports count."""
+        first = max(0, len(self.region.reports) - 1)
+        wait_until(lambda: any(map(condition, self.region.reports[first:])), what)
+        return next(filter(condition, self.region.reports[first:]))
 
-    def status(self) -> dict[str, Any]:
-        """Return what `eip-agent status --json` prints, without the cost of a new process."""
-        with query_agent("status", str(self.socket)) as response:
-            return response
-
-    def run_status_command(self) -> dict[str, Any]:
-        """Run `eip-agent status --json`, and return its parsed output."""
-        command = [self.python, "-m", "eip_agent", "status", "--json", "--config", str(self.config)]
-        return dict(
-            json.loads(subprocess.check_output(command, env=self.environment(), timeout=60))
-        )
-
-    def has_run_cibadmin(self, option: str) -> bool:
-        """Return True if the agent has run `cibadmin` with this first argument."""
-        return any(call.startswith(option) for call in self.calls("cibadmin"))
-
-    def calls(self, program: str = "crm_resource") -> list[str]:
-        """Return the arguments of each recorded call of a fake command."""
-        path = self.folder / f"{program}.calls"
-        return path.read_text().splitlines() if path.exists() else []
+    def wait_for_log(self, text: str) -> None:
+        wait_until(lambda: text in self.log(), f"the log contains {text}")
 
 
 def wait_until(condition: Callable[[], object], what: str, seconds: float = 30.0) -> None:
@@ -472,13 +381,22 @@ def wait_until(condition: Callable[[], object], what: str, seconds: float = 30.0
 
 def build_client_settings(node: FakeNode) -> Settings:
     """Return settings that direct an AWS client in this process to the node's fake services."""
-    return Settings("c", "bus", "tab", "eu-central-1", node.url)
+    return Settings("c", "bus", "tab", "eu-central-1", node.url, function_url=node.url)
 
 
-def send_request(node: FakeNode, text: bytes) -> dict[str, Any]:
-    with socket.socket(socket.AF_UNIX) as connection:
-        connection.settimeout(5)
-        connection.connect(str(node.socket))
-        connection.sendall(text)
-        response: dict[str, Any] = json.loads(connection.makefile("rb").readline())
-    return response
+def build_arbiter_client(node: FakeNode) -> AwsArbiterClient:
+    """Return a client in this process that calls the node's fake services."""
+    identity = Identity(ME, "eu-central-1", "eu-central-1a", "123456789012", "aws")
+    credentials = CredentialCache(ImdsClient(node.url), KEYS)
+    return AwsArbiterClient(build_client_settings(node), identity, credentials, AwsClock())
+
+
+def build_report() -> NodeReport:
+    """Return a minimal report of the fake node."""
+    pacemaker = PacemakerStatus(
+        "online", "n1", quorate=True, quorum_mode="two_node", members=("n1",)
+    )
+    resources = {"eip": ResourceState("stopped", 0)}
+    return NodeReport(
+        "c", "n1", ME, "eu-central-1a", "0.0.0", 1, 0, 0, 10_000, pacemaker, resources=resources
+    )

@@ -1,7 +1,7 @@
-"""Fuzz a running agent with malformed HTTP responses and socket requests.
+"""Fuzz a running agent with malformed HTTP responses.
 
 The tests do a short run. For a long run, use `python -m tests.support.agent.hostile --inputs
-100000`. Add `--python python3.13` to select the agent's interpreter.
+10000`. Add `--python python3.13` to select the agent's interpreter.
 """
 
 from __future__ import annotations
@@ -9,26 +9,20 @@ from __future__ import annotations
 import argparse
 import json
 import random
-import socket
 import sys
 import tempfile
 import time
 from collections import Counter
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from tests.support.agent.fake_node import FakeNode
+from tests.support.agent.fake_node import FakeNode, wait_until
 
 MAX_MEMORY_BYTES = 64 * 1024 * 1024
 """Limit for the agent process. The systemd unit allows more, for the cluster commands."""
 
-RESPONSE_TIMEOUT_SECONDS = 3.0
-"""Time limit for a socket request, with a margin for the load that the fuzzer causes."""
-
-_CLIENT_THREADS = 8
 _UNEXPECTED_VALUES: tuple[Any, ...] = (
     None,
     True,
@@ -135,26 +129,33 @@ def replace_random_value(value: Any, rng: random.Random) -> Any:
 
 @dataclass
 class Fuzzer:
-    """Sends malformed input to a running agent.
+    """Starts an agent, and sends it malformed responses.
 
     Attributes:
         node: The node whose agent is under test.
         seed: The random seed.
         valid_fraction: Fraction of responses left intact, so that the agent makes progress.
         input_counts: The number of inputs sent, by kind.
-        slowest_seconds: The longest time that a status request took.
     """
 
     node: FakeNode
     seed: int
     valid_fraction: float = 0.3
     input_counts: Counter[str] = field(default_factory=Counter)
-    slowest_seconds: float = 0.0
 
     def __post_init__(self) -> None:
-        """Start mutating the responses of the fake AWS services."""
+        """Start an agent that calls AWS often, because its claim is never granted."""
         self._rng = random.Random(self.seed)  # noqa: S311 - not used for security
-        self.node.region.rewrite_response = self._mutate
+        node = self.node
+        node.region.grants_claims = False
+        node.run_service_on("n1")
+        node.write_config(function_url=node.url)
+        node.set_constant("schedule.FAST_SECONDS", 0.01)
+        node.set_constant("report.FAST_SECONDS", 0.1)
+        node.set_constant("report.CLAIM_SECONDS", 0.1)
+        node.set_constant("aws.client.READ_TIMEOUT_SECONDS", 0.3)
+        node.set_constant("aws.client.FUNCTION_TIMEOUT_SECONDS", 0.3)
+        node.start()
 
     def _mutate(self, status: int, body: bytes) -> Iterator[bytes]:
         if self._rng.random() < self.valid_fraction:
@@ -164,47 +165,14 @@ class Fuzzer:
         self.input_counts[kind.__name__] += 1
         yield from kind(status, body, self._rng)
 
-    def send_request(self) -> None:
-        """Send one malformed request to the agent's socket."""
-        self.input_counts["request"] += 1
-        rng = self._rng
-        valid_request = {"op": rng.choice(("monitor", "stop", "start")), "resource": "eip"}
-        request = json.dumps(replace_random_value({**valid_request, "timeout_ms": 5}, rng)).encode()
-        if rng.random() < 0.3:
-            request = bytes(rng.randrange(256) for _ in range(rng.randint(0, 40)))
-        with self._connect() as connection:
-            connection.sendall(request[:4000] + b"\n")
-            if rng.random() < 0.5:
-                connection.recv(65_536)
-
-    def _connect(self) -> socket.socket:
-        """Connect to the agent's socket, retrying while its backlog is full."""
-        deadline = time.monotonic() + RESPONSE_TIMEOUT_SECONDS
-        while True:
-            connection = socket.socket(socket.AF_UNIX)
-            connection.settimeout(RESPONSE_TIMEOUT_SECONDS)
-            try:
-                connection.connect(str(self.node.socket))
-            except BlockingIOError:
-                connection.close()
-                assert time.monotonic() < deadline, "the agent does not accept connections"
-                time.sleep(0.02)
-                continue
-            return connection
-
     def check(self) -> None:
-        """Assert that the agent is running, responsive and within its memory limit."""
+        """Assert that the agent runs without internal errors and within its memory limit."""
         process = self.node.process
         assert process is not None
         assert process.poll() is None, (
             f"the agent exited with {process.returncode}: {self.node.log()[-3000:]}"
         )
-        started_at = time.monotonic()
-        with self._connect() as connection:
-            connection.sendall(b'{"op":"status"}\n')
-            response = json.loads(connection.makefile("rb").readline())
-        assert response["outcome"] == "ok", response
-        self.slowest_seconds = max(self.slowest_seconds, time.monotonic() - started_at)
+        assert "Traceback" not in self.node.log(), self.node.log()[-3000:]
         assert self.memory_bytes() < MAX_MEMORY_BYTES, self.memory_bytes()
 
     def memory_bytes(self) -> int:
@@ -215,43 +183,33 @@ class Fuzzer:
         return int(line.split()[1]) * 1024
 
     def run(self, inputs: int) -> None:
-        """Send at least `inputs` inputs, and check the agent after each batch."""
-        with ThreadPoolExecutor(_CLIENT_THREADS) as pool:
-            while sum(self.input_counts.values()) < inputs:
-                for future in [pool.submit(self.send_request) for _ in range(_CLIENT_THREADS * 10)]:
-                    future.result()
-                self.check()
+        """Send at least `inputs` malformed responses, and keep checking the agent."""
+        self.node.region.rewrite_response = self._mutate
+        while (count := self.input_counts.total()) < inputs:
+            wait_until(lambda: self.input_counts.total() > count, "the agent calls AWS again")
+            self.check()
         self.node.region.rewrite_response = None
 
 
 def main() -> int:
     """Run the fuzzer and return the exit code."""
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
-    parser.add_argument("--inputs", type=int, default=100_000)
+    parser.add_argument("--inputs", type=int, default=10_000)
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--python", default=sys.executable, help="runs the agent")
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory() as folder:
         node = FakeNode(Path(folder))
         node.python = arguments.python
-        # Use short intervals, so that most inputs are HTTP responses.
-        node.patch_timing(
-            STATUS_POLL_SECONDS=0.01,
-            FAST_REPORT_INTERVAL_SECONDS=0.1,
-            CLAIM_INTERVAL_SECONDS=0.1,
-            READ_TIMEOUT_SECONDS=0.2,
-        )
         try:
-            node.start()
             fuzzer = Fuzzer(node, arguments.seed)
             fuzzer.run(arguments.inputs)
             memory = fuzzer.memory_bytes() / 1024 / 1024
         finally:
             node.close()
     kinds = ", ".join(f"{count} {kind}" for kind, count in fuzzer.input_counts.most_common())
-    times = f"slowest response {fuzzer.slowest_seconds:.2f} s"
-    sys.stdout.write(f"{sum(fuzzer.input_counts.values())} inputs ({kinds}): the agent OK, ")
-    sys.stdout.write(f"{times}, peak memory {memory:.0f} MB\n")
+    sys.stdout.write(f"The agent survived {fuzzer.input_counts.total()} inputs ({kinds}). ")
+    sys.stdout.write(f"Its peak memory was {memory:.0f} MB.\n")
     return 0
 
 

@@ -1,130 +1,64 @@
-"""Runs Pacemaker's real scheduler on a cluster that exists only in files."""
+"""Runs Pacemaker's real tools on a cluster that exists only as a CIB file."""
 
 from __future__ import annotations
 
-import os
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
-from eip_agent.config import Settings
-from eip_agent.node_state import Placement
-from eip_agent.pacemaker.cib import Cib
-from eip_agent.pacemaker.forecast import requirements
-from eip_agent.pacemaker.forecast.placement import predict_placements
+from eip_agent.cluster import Change, Cluster, Service
+from eip_agent.pacemaker import manager, scheduler
+from eip_agent.pacemaker.commands import query_cib
 
-from tests.support.agent.cibs import primitive
 from tests.support.agent.fake_commands import FakeCommands
-
-EIP = primitive("eip")
-
-
-def votes(
-    *nodes: int, quorum: int, flags: str = "Quorate", device: int | None = None, first: int = 1
-) -> str:
-    """Return the output of `corosync-quorumtool -s`.
-
-    `nodes` are the votes of n1, n2 and so on, with IDs from `first`. `device` is the qdevice vote.
-    """
-    column = " Qdevice" if device is not None else ""
-    rows = [f"{first + i:10} {count:10} n{i + 1}" for i, count in enumerate(nodes)]
-    rows += [f"{0:10} {device:10}            Qdevice"] if device is not None else []
-    total = sum(nodes) + (device or 0)
-    return (
-        f"Quorate:          Yes\n\nExpected votes:   {total}\nHighest expected: {total}\n"
-        f"Total votes:      {total}\nQuorum:           {quorum}  \nFlags:            {flags}\n\n"
-        f"Membership information\n----------\n    Nodeid      Votes{column} Name\n"
-        + "\n".join(rows)
-    )
-
-
-TWO_NODES = votes(1, 1, quorum=1, flags="2Node Quorate WaitForAll")
-
-
-def format_device_list(devices: str) -> str:
-    """Return the XML output of `stonith_admin --list` for space-separated device names."""
-    items = "".join(f'<item name="device">{device}</item>' for device in devices.split())
-    text = f'<list name="registered fence devices" count="{len(devices.split())}">{items}</list>'
-    return f'<pacemaker-result request="stonith_admin">{text}</pacemaker-result>'
-
-
-def install_node_files(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Give the node its own resource agents, and the interfaces lo and eth0."""
-    for agent in ("pacemaker/Dummy", "heartbeat/IPaddr2", "eip-arbiter/eip"):
-        path = folder / "resource.d" / agent
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.touch(0o755)
-    monkeypatch.setenv("OCF_ROOT", str(folder))
-    (folder / "interfaces").write_text("Inter-| Receive\n face |bytes\n    lo: 0\n  eth0: 0\n")
-    monkeypatch.setattr(requirements, "INTERFACES_PATH", str(folder / "interfaces"))
 
 
 class OfflineCluster:
-    """Fakes the commands that need a live cluster. `crm_simulate` and `crm_mon` are real."""
+    """A CIB file that all of Pacemaker's tools use in place of a live cluster until the test ends.
+
+    Attributes:
+        path: The CIB file.
+        scratch: A directory for temporary files.
+        commands: Replaces commands, such as those that need a running daemon.
+    """
 
     def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.folder = folder
-        self.scratch = folder / "scratch"
+        self.path, self.scratch = folder / "cib.xml", folder / "scratch"
         self.scratch.mkdir()
-        install_node_files(folder, monkeypatch)
         self.commands = FakeCommands(folder, monkeypatch)
-        self.commands.install("cibadmin", f"cat {folder}/cib")
-        self.commands.install("corosync-quorumtool", f"cat {folder}/quorum")
-        devices = f"{folder}/devices-$2"
-        self.commands.install("stonith_admin", f"[ -e {devices} ] && cat {devices}")
+        monkeypatch.setenv("CIB_file", str(self.path))
+        monkeypatch.setenv("CIB_shadow_dir", str(self.scratch))
 
-    def settings(self, node: str, resources: tuple[str, ...]) -> Settings:
-        return Settings(node_name=node, resources=resources)
+    def load(self, text: str) -> None:
+        """Replace the CIB."""
+        self.path.write_text(text)
 
-    def predict(
-        self,
-        text: str,
-        node: str = "n2",
-        resource: str = "eip",
-        *,
-        quorum: str = TWO_NODES,
-        hidden: str = "",
-        holder: str = "",
-        fencer_devices: str | None = "fence",
-    ) -> Placement:
-        """Return the placement that the agent on a node would predict.
+    def settle(self, *options: str, transitions: int = 2) -> str:
+        """Let Pacemaker act, with more options for `crm_simulate`. Return the tool's output."""
+        files = f"--xml-file={self.path}", f"--save-output={self.path}"
+        command = ["crm_simulate", "--simulate", *files, *options]
+        return "".join(subprocess.check_output(command, text=True) for _ in range(transitions))
 
-        Args:
-            text: The CIB's XML.
-            node: The node on which the agent runs.
-            resource: The resource that the agent watches.
-            quorum: The output of `corosync-quorumtool -s`.
-            hidden: Text to remove from the CIB, as an ACL would.
-            holder: The node that has the floating IP, or "" if it is unknown.
-            fencer_devices: The devices that the fencer lists for n1. None makes the query fail.
-        """
-        (self.folder / "cib").write_text(text)
-        (self.folder / "quorum").write_text(quorum)
-        if hidden:
-            (self.folder / "cib").write_text(text.replace(hidden, ""))
-        for target in ("n1", "n2", "n3"):
-            path = self.folder / f"devices-{target}"
-            path.unlink(missing_ok=True)
-            if fencer_devices is not None:
-                path.write_text(format_device_list(fencer_devices if target == "n1" else "fence"))
-        settings = self.settings(node, (resource,))
-        holders = {resource: holder} if holder else {}
-        return predict_placements(Cib.copy_live(settings, str(self.scratch)), holders)[resource]
+    def read(self, *resources: str, node: str = "n1") -> Cluster:
+        """Return the cluster as the agent on a node sees it."""
+        return manager.read_view().build_cluster(node, resources)
 
+    def read_service(self, resource: str = "eip") -> Service:
+        """Return the service of a followed resource."""
+        return self.read(resource).services[resource]
 
-BAN_ON_N2 = "<rsc_location id='avoid' rsc='{}' node='n2' score='-INFINITY'/>"
-EIP_WITH_DB = "<rsc_colocation id='co' rsc='eip' with-rsc='db' score='INFINITY'/>"
-FENCING = "stonith-enabled=true"
-STOPPED = "the scheduler leaves it stopped: see `pcs status`"
+    def list_locations(self) -> list[str]:
+        """Return the sorted IDs of the location constraints."""
+        return sorted(each.attrib["id"] for each in query_cib().iter("rsc_location"))
 
+    def apply(self, change: Change, node: str = "n2", unix_time: float | None = None) -> None:
+        """Run the commands with which the agent on a node makes a change."""
+        view = manager.read_view()
+        cluster = view.build_cluster(node, view.configuration.top_levels)
+        for command in manager.build_commands(change, view, cluster, unix_time or time.time()):
+            subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
 
-def start_all_resources(cluster: OfflineCluster, text: str) -> str:
-    """Return the CIB after Pacemaker has started all resources."""
-    path = cluster.folder / "running.xml"
-    path.write_text(text)
-    for _ in range(3):
-        file_options = [f"--xml-file={path}", f"--save-output={path}"]
-        command = ["crm_simulate", "--simulate", "--quorum=true", *file_options]
-        environment = {**os.environ, "CIB_shadow_dir": str(cluster.scratch)}
-        subprocess.run(command, env=environment, check=True, stdout=subprocess.DEVNULL)
-    return path.read_text()
+    def could_run(self, resource: str = "eip", node: str = "n2") -> bool:
+        """Return the prediction of the agent on a node, or raise `ClusterError`."""
+        return scheduler.could_run(manager.read_view(), resource, node, str(self.scratch))

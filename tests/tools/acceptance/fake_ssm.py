@@ -14,13 +14,20 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from tests.tools.acceptance.stubs import Json, ServiceError
-from tools.acceptance.on_node.commands import DELAY_SECONDS, POWER_LOSS
+from tools.acceptance.on_node.commands import DELAY_SECONDS, POWER_LOSS, clear_bans, move_resource
+from tools.acceptance.run import RESOURCE
 from tools.lab.deployment import AGENT_PATH
 from tools.lab.emulator.scheduler import Scheduler
 from tools.lab.simulated.cluster import SimulatedCluster
 
 _BOOT_SECONDS = 4.0
+_CHECKS_WITHOUT_PACEMAKER = (
+    "Settings", "Agent", "Instance metadata", "Arbiter", "Floating IP", "Route to AWS",
+)  # fmt: skip
 _PROGRAMS = {
+    # The simulated cluster has no failures. `FakeSsm` applies the commands that concern bans.
+    "crm_mon": "echo '<pacemaker-result/>'",
+    "crm_resource": "true",
     # Record each background process, so that it can be killed when the node loses power.
     "setsid": 'echo $$ >> "$EIP_ACCEPTANCE_DIR/pids"; exec "$@"',
     # Simulated nodes do not run user data. `set_boot_output` provides the status instead.
@@ -31,8 +38,8 @@ env -i PATH="$PATH" PYTHONPATH="$EIP_AGENT_LIBRARY" \\
     {shlex.quote(sys.executable)} -m eip_agent "$@" --config "$EIP_AGENT_CONF" |
 {shlex.quote(sys.executable)} -c '
 import json, sys
-kept = [f for f in json.load(sys.stdin)["findings"] if not f["check"].startswith(tuple(sys.argv))]
-print(json.dumps(dict(findings=kept)))' Corosync Pacemaker Resource Failover Socket Overlay""",
+kept = [f for f in json.load(sys.stdin)["findings"] if f["check"] in sys.argv]
+print(json.dumps(dict(findings=kept)))' {shlex.join(_CHECKS_WITHOUT_PACEMAKER)}""",
 }
 
 
@@ -56,6 +63,7 @@ class FakeSsm:
         self.scripts: dict[str, list[str]] = {node: [] for node in nodes.values()}
         for node in nodes.values():
             self._get_disk(node).mkdir(exist_ok=True)
+            (cluster.node(node).folder / "bin").mkdir(exist_ok=True)
             for name, script in _PROGRAMS.items():
                 program = cluster.node(node).folder / "bin" / name
                 program.write_text(f"#!/bin/sh\n{script}\n")
@@ -110,6 +118,12 @@ class FakeSsm:
             self._cluster.power_off(node)
             self._scheduler.run(_BOOT_SECONDS, lambda: self._cluster.power_on(node))
             return
+        if any(script == move_resource(RESOURCE, peer) for peer in self.scripts.keys() - {node}):
+            finish("Success", f"{time.time():.9f}\n")
+            self._scheduler.run(DELAY_SECONDS, lambda: self._cluster.banned_nodes.add(node))
+            return
+        if clear_bans(RESOURCE) in script:
+            self._cluster.banned_nodes.clear()
         assert not any(text in script for text in ("/proc", "ip address")), "would change this host"
         folder = self._cluster.node(node).folder
         environment = {

@@ -3,22 +3,19 @@
 from __future__ import annotations
 
 import pytest
-from eip_agent.timing import METADATA_LAG_SECONDS
-from eip_agent.tools.doctor.resource_checks import START_TIMEOUT_SECONDS
 from eip_arbiter.arbitration.mover import TRUST_DESCRIBE_AFTER_MS
 from eip_arbiter.config import EC2_CALL_MS, EC2_READ_SECONDS
 from eip_arbiter.decision.models import Policy
 from eip_arbiter.health.serving import DESCRIBE_LAG_MS
 
 from tests import ROOT
-from tests.support import timing_rule
 from tools.acceptance import evaluation as ev
 from tools.acceptance.checks import CHECKS, Result
 from tools.acceptance.errors import AcceptanceError
 from tools.acceptance.measurements import failovers, routes
 from tools.acceptance.recommendations import recommend_settings
 from tools.acceptance.timing import Timing
-from tools.acceptance.validation import validate_setting
+from tools.acceptance.validation import validate_ec2_read_seconds
 from tools.acceptance.web_client import Response
 
 BEFORE = [Response(at, "n1") for at in (0, 9.9, 10.5)]
@@ -138,13 +135,11 @@ def test_invalid_timestamp_from_a_node_is_rejected(output: str) -> None:
 @pytest.mark.parametrize(
     ("results", "values", "reason"),
     [
-        ([evaluate_median(0.5), evaluate_outage("ipv4", 6, 9)], [5, 60], ""),
-        ([evaluate_outage("ipv4", 26, 180)], [None, 80], "twice 26.00 s"),
-        ([evaluate_median(1), evaluate_median(4.5, "replace_route")], [6, None], "_route`"),
-        ([Result("associate", "timeout", "error")], [None] * 2, "(`associate`: error)"),
-        ([evaluate_median(5.2)], [None] * 2, "7 is invalid: one EC2 call (9000 ms)"),
-        ([evaluate_median(5.2)], [None] * 2, "No valid value"),
-        ([evaluate_outage("ipv4", None, 180)], [None] * 2, "Must exceed 110 s"),
+        ([evaluate_median(0.5)], [5], ""),
+        ([evaluate_median(1), evaluate_median(4.5, "replace_route")], [6], "_route`"),
+        ([Result("associate", "timeout", "error")], [None], "(`associate`: error)"),
+        ([evaluate_median(5.2)], [None], "7 is invalid: one EC2 call (9000 ms)"),
+        ([evaluate_median(5.2)], [None], "No valid value"),
     ],
 )
 def test_settings_are_recommended_only_if_measured_and_valid(
@@ -156,22 +151,22 @@ def test_settings_are_recommended_only_if_measured_and_valid(
 
 
 def test_largest_valid_settings_satisfy_the_products_limits() -> None:
-    assert validate_setting("EC2_READ_SECONDS", 6) is None
-    assert validate_setting("EC2_READ_SECONDS", 7)
+    assert validate_ec2_read_seconds(6) is None
+    assert validate_ec2_read_seconds(7)
     policy = Policy(ec2_call_ms=EC2_CALL_MS + 1000 * (6 - EC2_READ_SECONDS))
-    assert timing_rule.are_timeouts_consistent(policy, START_TIMEOUT_SECONDS)
+    assert policy.ec2_call_ms < policy.function_timeout_ms < policy.move_timeout_ms
 
 
 def test_limits_match_the_product_and_the_text_of_the_report() -> None:
     defaults = [recommendation.default for recommendation in recommend_settings({})]
-    assert defaults == [EC2_READ_SECONDS, START_TIMEOUT_SECONDS]
-    assert ev.MAX_METADATA_LAG == METADATA_LAG_SECONDS
+    assert defaults == [EC2_READ_SECONDS]
+    assert ev.MAX_METADATA_LAG * 1000 < DESCRIBE_LAG_MS
     assert ev.MAX_DESCRIBE_ADDRESSES_LAG * 1000 == DESCRIBE_LAG_MS
     assert ev.MAX_DESCRIBE_ROUTES_LAG * 1000 == TRUST_DESCRIBE_AFTER_MS
     assert Timing().disassociate_window == ev.MAX_DISASSOCIATE_OUTAGE
     for check_id, limit in (
         ("associate", EC2_READ_SECONDS),
-        ("metadata_lag", METADATA_LAG_SECONDS),
+        ("metadata_lag", ev.MAX_METADATA_LAG),
         ("failover_client", ev.MAX_CLIENT_DOWNTIME),
         ("describe_addresses", ev.MAX_DESCRIBE_ADDRESSES_LAG),
         ("describe_routes", ev.MAX_DESCRIBE_ROUTES_LAG),

@@ -42,7 +42,9 @@ def run_demo(folder: Path, *arguments: str) -> tuple[str, dict[str, Any]]:
 
 
 def test_default_output_shows_the_effect_on_clients_without_internal_terms(tmp_path: Path) -> None:
-    output, values = run_demo(tmp_path, "--scenarios", "planned-stop", "power-loss", "aws-outage")
+    output, values = run_demo(
+        tmp_path, "--scenarios", "planned-stop", "power-loss", "split-brain", "aws-outage"
+    )
     assert "AWS is emulated and Pacemaker is simulated" in output
     assert "These times come from the emulator" in output
     assert re.search("(?s)loses power.*Clients get no response.*moves to.*are served by", output)
@@ -52,6 +54,7 @@ def test_default_output_shows_the_effect_on_clients_without_internal_terms(tmp_p
     assert values["power-loss"]["rule"] == "R070"
     assert values["power-loss"]["downtime_seconds"] > 0
     assert values["planned-stop"]["term"] < values["power-loss"]["term"]
+    assert values["split-brain"]["moves"] == values["split-brain"]["downtime_seconds"] == 0
     assert values["aws-outage"]["moves"] == 0
 
 
@@ -101,8 +104,7 @@ def find_processes(text: str) -> list[bytes]:
 
 @pytest.mark.parametrize("signal_number", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
 def test_terminated_demo_leaves_no_process_behind(signal_number: signal.Signals) -> None:
-    # The demo's subprocesses have its temporary folder in their arguments. The path of pytest's
-    # folder is too long for the agents' sockets.
+    # The demo's subprocesses have its temporary folder in their arguments.
     with tempfile.TemporaryDirectory() as folder:
         env = {**os.environ, "TMPDIR": folder}
         with subprocess.Popen(DEMO, cwd=ROOT, env=env, stdout=subprocess.PIPE, text=True) as demo:

@@ -10,21 +10,17 @@ import pytest
 from tools.lab.deployment import Deployment, get_status
 
 
-def test_node_responds_only_if_it_has_the_ip_and_runs_the_resource(
-    tmp_path: Path,
-) -> None:
-    holder = MagicMock(return_value="n2")
+def test_node_responds_only_if_it_has_the_ip_and_runs_the_resource() -> None:
+    holder, running_since = MagicMock(return_value="n2"), {"n1": 1.0}
     deployment = Deployment(
         aws=MagicMock(),
         world=MagicMock(holder=holder),
-        cluster=MagicMock(),
-        state_file=lambda node: tmp_path / node,
-        agent_log=lambda node: tmp_path / f"{node}.log",
+        cluster=MagicMock(running_since=running_since.get),
+        agent_log=Path,
         fetch_page=lambda node: node,
     )
-    (tmp_path / "n1").touch()
     assert deployment.probe_client() is None
-    (tmp_path / "n2").touch()
+    running_since["n2"] = 2.0
     assert deployment.probe_client() == "n2"
     holder.return_value = None
     assert deployment.probe_client() is None

@@ -41,7 +41,7 @@ def test_slow_ec2_causes_no_extra_move_and_no_early_url_timeout(
     assert all(result.values["started_seconds"] for result in results)
     # On a busy machine, an emulated cold start can add many seconds to a call. The only acceptable
     # failure is therefore a timeout after the agent has waited longer than the function may run.
-    for failure in re.findall("Operation failed  operation=call_function_url.*", logs):
+    for failure in re.findall('Task failed  task="function_url".*', logs):
         waited = re.search(r"did not respond within ([0-9.]+) s", failure)
         assert waited, failure
         assert float(waited[1]) > function_timeout, failure

@@ -161,16 +161,6 @@ def test_untagged_address_keeps_its_private_ip_index_while_a_node_reports_its_re
     assert set(plan_without_report.addresses) == {"eip", "vip"}
 
 
-def test_require_address_tag_is_applied_to_a_granted_address() -> None:
-    tagged = replace(tag("eip", 1), require_address=True)
-    plan = plan_sync(state(entry("eip", 1)), (tagged,))
-    assert plan.addresses == {"eip": entry("eip", 1, require_address=True)}
-    assert [(kind.value, text) for kind, _, text in plan.changes] == [
-        ("chosen", "203.0.113.1 (eip) has a new start policy: its service waits for it")
-    ]
-    assert plan_sync(state(plan.addresses["eip"]), (tagged,)).changes == ()
-
-
 @pytest.mark.parametrize(
     "tagged",
     [(tag("eip", 1, 1), tag("vip", 2, 0)), (tag("vip", 1, 0), tag("eip", 2, 1))],

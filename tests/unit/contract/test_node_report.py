@@ -66,8 +66,8 @@ def test_schema_rejects_each_report_body_that_the_parser_rejects(path: Path) -> 
 
 
 def test_rejection_lists_all_invalid_fields() -> None:
-    detail = load(ACCEPTED[0])["detail"] | {"seq": "x", "cause": "whim", "node_name": ""}
-    with pytest.raises(ReportRejected, match=r"node_name.*seq.*cause"):
+    detail = load(ACCEPTED[0])["detail"] | {"seq": "x", "pacemaker": "up", "node_name": ""}
+    with pytest.raises(ReportRejected, match=r"node_name.*seq.*pacemaker"):
         parse_report(detail)
 
 

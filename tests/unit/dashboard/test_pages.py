@@ -19,7 +19,8 @@ from eip_arbiter.dashboard.pages import (
 from eip_arbiter.decision.models import HistoryEntry, Membership
 from eip_arbiter.health.checker import ClusterRecord
 from eip_arbiter.ports import StoreError
-from eip_contract.report import MissingService, ReasonCode, ResourceState
+from eip_contract.report import ResourceState
+from eip_contract.service import ServiceInstance, ServiceStatus
 from eip_contract.validation import NAME_PATTERN
 from hypothesis import given
 from hypothesis import strategies as st
@@ -206,7 +207,7 @@ def test_switchover_button_has_request_and_prompt_for_current_state() -> None:
     }
     assert NAME_PATTERN.match(switchover["request_id"])
     assert prompt.startswith(
-        "Switch over to n1? web is ok: nginx and eip run on n2, and a failover would work."
+        "Switch over to n1? web is ok: nginx and eip run on n2, and a standby node is ready."
     )
 
 
@@ -226,14 +227,14 @@ def test_down_cluster_offers_forced_failover_and_explains_its_effect() -> None:
     assert (request["action"], request["target"], request["force"]) == ("failover", "n2", True)
     assert "clear manual bans, failures and standby mode on n2 and start the service" in prompt
     (command,) = [node.get_text() for node in PAGES["mail"].root.walk() if node.tag == "code"]
-    assert command.startswith("eip-arbiter failover mail --to n2 --force --stack ")
+    assert command == "eip-agent doctor"
 
 
 def test_last_move_is_shown_as_timeline() -> None:
     steps = [node.get_text() for node in PAGES["one cluster"].root.walk() if node.tag == "li"]
     assert steps[:5] == [
         "2026-11-22 12:28:56 UTClast report from n1",
-        "+3.90 sn2 requested the IP",
+        "+3.90 sn2 reported the service",
         "+0.04 smove approved",
         "+0.03 sIP moved in EC2",
         "+0.10 seip started on n2",
@@ -334,7 +335,7 @@ def test_text_from_node_or_operator_is_never_rendered_as_markup(untrusted_text: 
         entry = HistoryEntry("web", 1, "eip", 7, NOW - 5_000, "update", value, "", value)
         nodes = (
             active_node(health_failures=(value,)),
-            standby_node(health_failures=(value,), reason=value),
+            standby_node(health_failures=(value,)),
         )
         record = build_cluster("web", *nodes)
         widget = page(build_fleet(record, lines={"web": (entry,)}))
@@ -416,8 +417,10 @@ def reporting(state: str, **fields: Any) -> dict[str, Any]:
         ({}, {"state": "started"}, ("active", "running without IP")),
         (reporting("stopped"), reporting("starting"), ("not serving", "starting: eip")),
         (
-            reporting("started", missing_service=MissingService("nginx", "failed")),
-            reporting("stopped", reason_code=ReasonCode.RESOURCE_FAILED, reason_subject="db"),
+            reporting(
+                "started", service=ServiceStatus((ServiceInstance("n1", "failed", "nginx"),))
+            ),
+            reporting("stopped", could_run=False, failed_resource="db"),
             ("failed: nginx", "failed: db"),
         ),
     ],
@@ -440,18 +443,6 @@ def test_timeline_has_no_data_since_the_reconciler_stopped(cluster_id: str) -> N
     clusters = build_fleet(*build_healthy_clusters(2), last_run_ms=NOW - 7_200_000)
     content = text(page(clusters, cluster_id))
     assert "13:20 to 11:00 UTC: ok 11:00 to 13:00 UTC: no data" in content
-
-
-@pytest.mark.parametrize("active", [{}, {"ago_ms": 200_000}], ids=["healthy", "down"])
-def test_only_buttons_that_move_the_service_warn_about_the_promotion_order(
-    active: dict[str, Any],
-) -> None:
-    standby = standby_node(**reporting("stopped", could_run=True, starts_before_promotion=True))
-    widget = page(build_fleet(build_cluster("web", active_node(**active), standby)), "web")
-    buttons = actions(widget).values()
-    assert any("target" in request for request, _ in buttons)
-    for request, prompt in buttons:
-        assert ("eip-agent setup" in prompt) == ("target" in request)
 
 
 def test_overview_names_a_zone_only_if_several_of_its_nodes_are_unreachable() -> None:

@@ -12,7 +12,6 @@ from tests.support.builders import (
     NOW,
     POLICY,
     address,
-    build_refusal,
     claiming,
     get_decision,
     silent_node,
@@ -38,16 +37,13 @@ def test_grant_keeps_the_previous_association_id() -> None:
 
 
 def test_grant_clears_the_split_brain_claimant() -> None:
-    contested = address(replies=build_refusal(N2, NOW - 1))
+    contested = address(split_brain_claimant=N2)
     assert apply_change(contested, grant(), POLICY, NOW).split_brain_claimant is None
 
 
-def test_update_changes_only_the_replies() -> None:
-    refusal = build_refusal(N2, NOW)
-    after = apply_change(
-        address(), Update("R072", "a message", READ_SET, refusal, None), POLICY, NOW
-    )
-    assert after == address(replies=refusal)
+def test_update_changes_only_the_split_brain_claimant() -> None:
+    after = apply_change(address(), Update("R072", "a message", READ_SET, N2, None), POLICY, NOW)
+    assert after == address(split_brain_claimant=N2)
 
 
 def test_grant_with_an_empty_read_set_violates_an_invariant() -> None:

@@ -7,22 +7,14 @@ from typing import Any
 
 import pytest
 from eip_arbiter.api.queries import format_summary
-from eip_arbiter.aws.codec import encode_state_for_nodes
 from eip_arbiter.decision.models import HOUR_MS, Node
 from eip_arbiter.health.models import CheckResult
 from eip_arbiter.reconciler.alerts import update_alerts
-from eip_contract.report import ReasonCode
-from eip_contract.state import read_plain_status
 
-from tests.support.builders import N2, NOW, snapshot
+from tests.support.builders import NOW
 from tests.unit.health.test_problems import assess, list_root_causes, n1, n2
 
-MISSING: dict[str, Any] = {
-    "state": "stopped",
-    "could_run": False,
-    "next_node": "",
-    "reason_code": ReasonCode.RESOURCE_MISSING,
-}
+MISSING: dict[str, Any] = {"state": "stopped", "could_run": None, "is_missing": True}
 NEVER_GRANTED = {"holder": None, "term": 0, "rule": ""}
 
 
@@ -44,7 +36,9 @@ NOT_SET_UP = {
 def test_joined_cluster_names_the_next_step_without_an_alert(case: str) -> None:
     cluster = NOT_SET_UP[case]
     assert format_summary(cluster)["state"] == "not_set_up"
-    assert [problem.command for problem in cluster.problems] == ["eip-agent setup"]
+    command = "eip-agent setup" if case == "old agent" else "eip-agent doctor"
+    assert [problem.command for problem in cluster.problems] == [command]
+    assert ("has no resource named eip" in cluster.message) is (case != "old agent")
     assert update_alerts(cluster, CheckResult(), NOW + HOUR_MS)[1] == []
 
 
@@ -65,21 +59,5 @@ def test_unrecorded_failover_by_the_old_agent_is_not_an_outage() -> None:
 
 
 def test_prediction_from_the_maintenance_mode_of_setup_is_not_an_outage() -> None:
-    active = n1(could_run=False, reason_code=ReasonCode.MAINTENANCE_MODE)
+    active = n1(could_run=False)
     assert assess(active, n2()).addresses[0].outage is None
-
-
-@pytest.mark.parametrize(
-    ("report", "must_wait"),
-    [
-        ({}, False),
-        (MISSING, True),
-        ({"could_run": None, "next_node": None}, True),
-        ({"could_run": None, "reason_code": ReasonCode.CLUSTER_TOO_LARGE}, False),
-    ],
-)
-def test_setup_waits_until_each_node_has_a_new_prediction(
-    report: dict[str, Any], *, must_wait: bool
-) -> None:
-    status = read_plain_status(encode_state_for_nodes(snapshot(n1(), n2(**report))))
-    assert status.node(N2).predates_setup is must_wait

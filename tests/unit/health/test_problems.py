@@ -11,7 +11,8 @@ from eip_arbiter.decision.models import ClusterState, FailoverRequest, Membershi
 from eip_arbiter.health.checker import ClusterHealth, ClusterRecord, HealthChecker
 from eip_arbiter.health.models import CheckResult, Ec2Findings
 from eip_arbiter.text import quote_untrusted
-from eip_contract.report import MissingService, ReasonCode, ResourceState
+from eip_contract.report import ResourceState
+from eip_contract.service import ServiceInstance, ServiceStatus
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -23,7 +24,6 @@ from tests.support.builders import (
     POLICY,
     PUBLIC_IP,
     address,
-    build_refusal,
     claiming,
     holding,
     node,
@@ -35,37 +35,15 @@ from tests.support.builders import (
 from tests.support.fake_fleet import FakeFleet
 
 CHECKER = HealthChecker(POLICY, lambda: NOW)
-BANNED: dict[str, Any] = {
-    "could_run": False,
-    "next_node": "",
-    "reason": "constraint cli-ban-eip bans eip",
-    "reason_code": ReasonCode.BANNED_BY_COMMAND,
-}
-NO_FENCING: dict[str, Any] = {
-    "next_node": "",
-    "reason": "nothing could fence n1",
-    "reason_code": ReasonCode.NO_FENCING,
-}
-NO_QUORUM: dict[str, Any] = {
-    "next_node": "",
-    "reason": "no quorum",
-    "reason_code": ReasonCode.NO_QUORUM,
-}
-CIB_DENIED: dict[str, Any] = {"reason": "denied", "reason_code": ReasonCode.SCHEDULER_UNAVAILABLE}
-FAILED: dict[str, Any] = {
-    **BANNED,
-    "reason": "app has failed (fail count 1)",
-    "reason_code": ReasonCode.RESOURCE_FAILED,
-}
-DISABLED: dict[str, Any] = {
-    **BANNED,
-    "reason": "target-role of eip is Stopped",
-    "reason_code": ReasonCode.RESOURCE_DISABLED,
-}
+BANNED: dict[str, Any] = {"could_run": False}
+FAILED: dict[str, Any] = {"could_run": False, "failed_resource": "app"}
+DISABLED: dict[str, Any] = {"could_run": False, "service": ServiceStatus(is_disabled=True)}
+WITHOUT_APP = ServiceStatus((ServiceInstance("n1", "stopped", "app"),))
 LOST_N1: dict[str, Any] = {"members": ("n2",), "suspects": {"n1": 30_000}}
 LOST_N2: dict[str, Any] = {"members": ("n1",), "suspects": {"n2": 5_000}}
 PENDING_REQUEST = {"request": FailoverRequest("o-1", N2, False, NOW - 5_000, NOW + 60_000)}
-FORCE, DOCTOR = "failover web --to n2 --force", "doctor web"
+FORCE, DOCTOR = "eip-arbiter failover web --to n2 --force", "eip-arbiter doctor web"
+STATUS, NODE_DOCTOR = "eip-arbiter status web", "eip-agent doctor"
 
 
 def n1(**changes: Any) -> Node:
@@ -74,8 +52,8 @@ def n1(**changes: Any) -> Node:
 
 
 def n2(number: int = 2, **changes: Any) -> Node:
-    """Return a standby node whose scheduler names n2 as the next node."""
-    return standing_by(number, **{"public_ips": (), "next_node": "n2", **changes})
+    """Return a standby node that could run the service."""
+    return standing_by(number, **{"public_ips": (), **changes})
 
 
 def assess(
@@ -99,28 +77,26 @@ def list_root_causes(cluster: ClusterHealth) -> list[str]:
 DOWN = {
     # Each case is a cluster, the expected command, and text that the details must contain.
     "holder dead, standby node banned": (
-        assess(n1(ago_ms=35_000), n2(**LOST_N1, **BANNED)), FORCE,
-        "n1 stopped reporting 35 s ago. n2 cannot run eip: Pacemaker reports “constraint cli-ban",
+        assess(n1(ago_ms=35_000), n2(**LOST_N1, **BANNED)), NODE_DOCTOR,
+        "n1 stopped reporting 35 s ago. n2 is not eligible: Pacemaker would not run eip on n2.",
     ),
-    "holder dead, no forecast from the standby node": (
-        assess(n1(ago_ms=35_000), n2(**LOST_N1, could_run=None, next_node=None)), DOCTOR,
+    "holder dead, no response from the scheduler": (
+        assess(n1(ago_ms=35_000), n2(**LOST_N1, could_run=None)), DOCTOR,
         "n1 stopped reporting 35 s ago.",
     ),
     "resource failed on both nodes": (
-        assess(n1(state="failed", **FAILED), n2(**FAILED)), FORCE,
-        "n1 cannot run eip: Pacemaker reports “app has failed (fail count 1)”. n2 cannot run",
+        assess(n1(state="failed", **FAILED), n2(**FAILED)), NODE_DOCTOR, "app failed on n1 and n2.",
     ),
     "partial failure": (
-        assess(n1(missing_service=MissingService("app", "stopped"), **FAILED), n2(**FAILED)),
-        FORCE, "n1 has the floating IP, but app is stopped there",
+        assess(n1(service=WITHOUT_APP), n2()), NODE_DOCTOR,
+        "n1 has the floating IP, but app is stopped there",
     ),
     "resource failed, standby node dead": (
-        assess(n1(state="failed", **FAILED), n2(ago_ms=90_000)), "failover web --to n1 --force",
+        assess(n1(state="failed", **FAILED), n2(ago_ms=90_000)), NODE_DOCTOR,
         "n2 stopped reporting 90 s ago.",
     ),
-    "surviving node cannot fence": (
-        assess(n1(ago_ms=35_000), n2(**LOST_N1, **NO_FENCING)),
-        DOCTOR, "would not start eip on any node: it reports “nothing could fence n1”",
+    "resource stopped on both nodes": (
+        assess(n1(state="stopped"), n2()), FORCE, "n1 is not running eip.",
     ),
     "route points to another interface": (
         assess(ec2={"wrong_location": "on eni-9"}), DOCTOR, "EC2 showed it on eni-9",
@@ -130,24 +106,22 @@ DOWN = {
     ),
     "IP not assigned": (
         assess(n1(state="stopped"), n2(), at={"holder": None, "interface_id": None}),
-        "failover web --to n1 --force", "203.0.113.10 is not assigned to any node.",
+        "eip-arbiter failover web --to n1 --force", "203.0.113.10 is not assigned to any node.",
     ),
     "one node in standby mode, another available": (
         assess(n1(ago_ms=35_000), n2(**LOST_N1, pacemaker_state="standby"), n2(3, **LOST_N1)),
         DOCTOR, "n2 is in standby mode.",
     ),
-    "one node in standby mode, another with a refused start": (
-        assess(
-            n1(ago_ms=35_000), n2(**LOST_N1, pacemaker_state="standby"), n2(3, **LOST_N1, claim=7)
-        ),
-        "failover web --to n3 --force", "n2 is in standby mode.",
+    "another node is about to get the IP": (
+        assess(n1(ago_ms=35_000), claiming(state="started", public_ips=())), STATUS,
+        "n2 is running eip.",
     ),
     "only standby node without a private IP": (
         assess(n1(ago_ms=35_000), replace(n2(**LOST_N1), private_ips=())), DOCTOR, "no private",
     ),
-    "resource starting": (assess(n1(state="starting"), n2()), "status web", "n1 is starting eip."),
+    "resource starting": (assess(n1(state="starting"), n2()), STATUS, "n1 is starting eip."),
     "resource runs only on the node without the IP": (
-        assess(n1(state="starting"), n2(state="started")), "status web", "n2 is running eip.",
+        assess(n1(state="starting"), n2(state="started")), STATUS, "n2 is running eip.",
     ),
 }  # fmt: skip
 
@@ -158,7 +132,7 @@ def test_outage_is_the_first_problem_and_its_command_matches_the_cause(name: str
     first = cluster.problems[0]
     assert first.message == "DOWN: no node is serving web (203.0.113.10)."
     assert expected_text in first.details
-    assert first.command == f"eip-arbiter {command}"
+    assert first.command == command
     assert set(list_root_causes(cluster)) <= {"eip/down"}
     assert cluster.addresses[0].failover == "no"
 
@@ -171,12 +145,12 @@ def test_outage_is_unconfirmed_when_no_node_is_reporting() -> None:
 
 
 THREE_NODES: dict[str, Any] = {"members": ("n1", "n2", "n3"), "quorum_mode": "majority"}
-PARTITIONED: dict[str, Any] = {**THREE_NODES, "members": ("n3",), "quorate": False, "next_node": ""}
-NO_SCHEDULER_RESULT: dict[str, Any] = {"could_run": None, "next_node": None}
+PARTITIONED: dict[str, Any] = {**THREE_NODES, "members": ("n3",), "quorate": False}
+NO_SCHEDULER_RESULT: dict[str, Any] = {"could_run": None}
 NODE_1, NODE_2, NODE_3 = (f"{instance}/node" for instance in (N1, N2, N3))
 SERVED = {
-    # Each case is a cluster, the key and the severity of its only root cause, whether a failover
-    # would work, and text that the message must contain.
+    # Each case is a cluster, the key and the severity of its only root cause, whether a standby
+    # node is ready, and text that the message must contain.
     "silent standby node": (assess(n1(), n2(ago_ms=22_001)), NODE_2, "warning", "no", "n2 stopped"),
     "standby node lost": (
         assess(n1(**LOST_N2), n2(ago_ms=9_000)), NODE_2, "warning", "no", "contact",
@@ -191,7 +165,7 @@ SERVED = {
     "failed standby node": (
         assess(n1(), n2(state="failed")), NODE_2, "warning", "no", "failed to run",
     ),
-    "banned standby node": (assess(n1(), n2(**BANNED)), NODE_2, "warning", "no", "cli-ban-eip"),
+    "banned standby node": (assess(n1(), n2(**BANNED)), NODE_2, "warning", "no", "would not run"),
     "EC2 denies the dry run for the standby node": (
         assess(ec2={"dry_run_errors": {N2: "No"}}), NODE_2, "warning", "no", "No",
     ),
@@ -217,31 +191,22 @@ SERVED = {
         NODE_1, "warning", "yes", "does not report the state of eip",
     ),
     "banned holder": (
-        assess(n1(**BANNED), n2()), NODE_1, "warning", "yes", "cannot keep running eip",
+        assess(n1(**BANNED), n2()), NODE_1, "warning", "yes", "would not run eip on n1",
     ),
     "split-brain": (
-        assess(n1(**LOST_N2), n2(**LOST_N1, **FAILED), at={"replies": build_refusal(N2)}),
-        "split-brain", "warning", "no",
-        "split-brain, n2 cannot reach n1. n1 keeps the floating IP.",
-    ),
-    "active on multiple nodes": (
-        assess(n1(), holding(2, public_ips=())),
-        "eip/multiple-active", "warning", "no", "same time",
+        assess(n1(**LOST_N2), claiming(state="started", public_ips=())),
+        "split-brain", "warning", "yes",
+        "n2 cannot reach n1. n1 has the floating IP. The service can run on both sides for as long",
     ),
     "maintenance": (
         assess(n1(pacemaker_state="maintenance"), n2(pacemaker_state="maintenance")),
         "maintenance", "warning", "no", "will not fail over",
     ),
     "no other node": (assess(n1()), "eip/failover", "warning", "no", "has no other node"),
-    "no quorum after a failover": (
-        assess(n1(), n2(**NO_QUORUM)), "eip/failover", "warning", "no", "quorum",
-    ),
-    "remote node": (assess(n1(), n2(next_node="n9")), "eip/failover", "warning", "no", "on n9,"),
     "scheduler unavailable": (
-        assess(n1(), n2(**NO_SCHEDULER_RESULT, **CIB_DENIED)), "eip/failover", "warning",
-        "unknown", "“denied”",
+        assess(n1(), n2(**NO_SCHEDULER_RESULT)), "eip/failover", "warning", "unknown",
+        "n2 has not reported whether Pacemaker would run eip there",
     ),
-    "n1 is next": (assess(n1(), n2(next_node="n1")), "eip/failover", "warning", "unknown", "yet"),
     "same name": (
         assess(n1(), n2(), n2(3, node_name="n2")), "eip/failover", "warning", "no", "both",
     ),
@@ -277,19 +242,23 @@ SERVED = {
     "one of two standby nodes dead": (
         assess(n1(), n2(), n2(3, ago_ms=60_000)), NODE_3, "warning", "yes", "n3 stopped reporting",
     ),
-    "quorum needs the dead standby node": (
-        assess(n1(), n2(next_node=""), n2(3, ago_ms=60_000)), NODE_3, "warning", "no", "n3 stopped",
+    "failure on one of two standby nodes": (
+        assess(n1(), n2(), n2(3, **FAILED)), NODE_3, "info", "yes", "app failed on n3",
     ),
-    "Pacemaker would choose the unhealthy standby node": (
-        assess(n1(), n2(next_node="n3"), n2(3, next_node="n3", health_failures=("x",))),
-        NODE_3, "warning", "no", "n3 is unhealthy",
+    "Pacemaker might choose a node without a private IP": (
+        assess(n1(), n2(), replace(n2(3), private_ips=())),
+        NODE_3, "warning", "unknown", "n3 has no private",
+    ),
+    "Pacemaker might choose a node that EC2 denies": (
+        assess(n1(), n2(), n2(3), ec2={"dry_run_errors": {N3: "No"}}),
+        NODE_3, "warning", "unknown", "dry run failed",
     ),
     "only eligible standby node dead": (
         assess(n1(), n2(ago_ms=60_000), n2(3, **BANNED)), NODE_2, "warning", "no", "n2 stopped",
     ),
     "one of three nodes partitioned": (
-        assess(n1(**THREE_NODES), n2(**THREE_NODES, next_node=""), n2(3, **PARTITIONED)),
-        NODE_3, "warning", "no", "n3 cannot reach n1 and has no quorum",
+        assess(n1(**THREE_NODES), n2(**THREE_NODES), n2(3, **PARTITIONED)),
+        NODE_3, "warning", "yes", "n3 cannot reach n1 and has no quorum",
     ),
 }  # fmt: skip
 
@@ -309,8 +278,10 @@ def test_single_fault_is_one_problem_and_not_an_outage_while_a_node_may_be_servi
     [
         assess(),
         assess(n1(), n2(ago_ms=22_000)),
-        assess(n1(), n2(), n2(3, **{**BANNED, "next_node": "n2"})),
-        assess(n1(), n2(next_node="n3"), replace(n2(3, next_node="n3"), private_ips=())),
+        assess(n1(), n2(), n2(3, **BANNED)),
+        assess(n1(), n2(), replace(n2(3, **BANNED), private_ips=())),
+        assess(n1(failed_resource="app"), n2(failed_resource="app")),
+        assess(n1(), holding(2, public_ips=())),
         assess(n1(public_ips=()), n2(), at={"changed_at_ms": NOW - 50_000}),
         assess(n1(public_ips=()), n2(), at={"false_drift_count": 1}),
     ],
@@ -318,13 +289,15 @@ def test_single_fault_is_one_problem_and_not_an_outage_while_a_node_may_be_servi
         "steady state",
         "report barely fresh",
         "third node banned",
-        "third node without a private IP",
+        "banned node without a private IP",
+        "recovered failures",
+        "clone on both nodes",
         "recent move",
         "false drift report",
     ],
 )
 def test_harmless_condition_is_reported_as_ok(cluster: ClusterHealth) -> None:
-    assert cluster.message == "web is ok: eip runs on n1, and a failover would work."
+    assert cluster.message == "web is ok: eip runs on n1, and a standby node is ready."
 
 
 def test_constraint_of_a_failover_request_is_not_listed_even_as_a_consequence() -> None:
@@ -337,15 +310,7 @@ def test_constraint_of_a_failover_request_is_not_listed_even_as_a_consequence() 
     "cluster",
     [
         assess(n1(ago_ms=2_000), claiming(challenge_ms=1_000)),
-        assess(
-            n1(
-                state="stopped",
-                could_run=False,
-                reason="Pacemaker has no resource eip",
-                reason_code=ReasonCode.RESOURCE_MISSING,
-            ),
-            n2(),
-        ),
+        assess(n1(state="stopped", could_run=None, is_missing=True), n2()),
         assess(n1(state="stopped"), n2(), at={"holder": None, "interface_id": "eni-9"}),
         assess(n1(state="starting", ago_ms=90_000), n2()),
         assess(n1(state="stopped", public_ips=()), n2(state="started", public_ips=(PUBLIC_IP,))),
@@ -370,7 +335,8 @@ def test_outage_is_listed_once_per_group_and_once_per_independent_ip(
     addresses = {"eip": address(), "db": address(resource="db", ip="203.0.113.11")}
     cluster = assess(n1(resources=states), n2(resources=states), addresses=addresses)
     assert list_root_causes(cluster) == keys
-    assert "--to n2 --resource db --force" in cluster.problems[0].command
+    failover = {"action": "failover", "target": "n2", "resource": "db", "force": True}
+    assert cluster.problems[0].remediation == failover
 
 
 def test_long_dead_third_node_does_not_hide_a_banned_standby_node() -> None:

@@ -6,26 +6,27 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_arbiter.decision.models import FailoverRequest, Node, Phase
+from eip_arbiter.decision.models import FailoverRequest, Membership, Node, Phase
 from eip_arbiter.health.checker import ClusterHealth, HealthChecker
 from eip_arbiter.health.models import CheckResult
 from eip_arbiter.reconciler.alerts import update_alerts
-from eip_contract.report import MissingService, ReasonCode
 from eip_contract.service import INTERRUPTED_STATES, ServiceInstance, ServiceStatus
 
-from tests.support.builders import N2, NOW, POLICY, address, snapshot
+from tests.support.builders import N1, N2, NOW, POLICY, PUBLIC_IP, address, snapshot
 from tests.unit.health.test_problems import DISABLED, LOST_N1, assess, n1, n2
 
-RUNNING = ServiceStatus((ServiceInstance("n1"),), ("eip", "nginx"))
+RUNNING = ServiceStatus((ServiceInstance("n1"),), resources=("eip", "nginx"))
 NO_PACEMAKER: dict[str, Any] = {"state": "unknown", "pacemaker_state": "offline", "members": ()}
-BOOTED: dict[str, Any] = {**NO_PACEMAKER, "never_started": True}
-BLIND: dict[str, Any] = {"missing_service": MissingService("eip", "unknown")}
-DELETED: dict[str, Any] = {"state": "stopped", "reason_code": ReasonCode.RESOURCE_MISSING}
+BOOTED: dict[str, Any] = {**NO_PACEMAKER, "is_presumed_stopped": True}
+BLIND: dict[str, Any] = {"service": None}
+DELETED: dict[str, Any] = {"state": "stopped", "is_missing": True}
 
 
 def nginx(state: str, for_ms: int = 1, **fields: Any) -> ServiceStatus:
     """Return a service whose web server is in this state on n1."""
-    return ServiceStatus((ServiceInstance("n1", state, "nginx"),), (), for_ms, **fields)
+    return ServiceStatus(
+        (ServiceInstance("n1", state, "nginx"),), interrupted_for_ms=for_ms, **fields
+    )
 
 
 class Incident:
@@ -67,14 +68,7 @@ def down() -> Incident:
 
 def test_ok_names_the_resources_that_run() -> None:
     cluster = assess(n1(service=RUNNING), n2())
-    assert cluster.message == "web is ok: nginx and eip run on n1, and a failover would work."
-
-
-@pytest.mark.parametrize("names", [("eip",), ("eip", "eip-local")])
-def test_ip_without_a_service_is_ok_and_says_so(names: tuple[str, ...]) -> None:
-    cluster = assess(n1(service=replace(RUNNING, resources=names)), n2())
-    assert cluster.severity is None
-    assert cluster.message.endswith("would work. Pacemaker ties no service to eip.")
+    assert cluster.message == "web is ok: nginx and eip run on n1, and a standby node is ready."
 
 
 @pytest.mark.parametrize("state", INTERRUPTED_STATES)
@@ -177,7 +171,9 @@ def test_unknown_service_never_resolves_an_outage(down: Incident, nodes: tuple[N
     assert down.alerts == [(20, "DOWN"), (630, "Resolved")]
 
 
-@pytest.mark.parametrize("active", [n1(ago_ms=60_000), n1(**BLIND)], ids=["silent", "blind"])
+@pytest.mark.parametrize(
+    "active", [n1(ago_ms=60_000), n1(**BLIND, pacemaker_state="unknown")], ids=["silent", "blind"]
+)
 def test_peer_that_sees_the_service_resolves_an_outage(down: Incident, active: Node) -> None:
     assert down.run(10, active, n2(service=RUNNING)).severity == "warning"
     assert down.alerts[1:] == [(30, "Resolved")]
@@ -195,7 +191,6 @@ def test_peer_that_has_lost_the_active_node_does_not_vouch_for_it() -> None:
         ((n1(state="stopped", **DISABLED), n2(**DISABLED)), "eip was disabled"),
         ((n1(ago_ms=60_000), n2(**LOST_N1, **DISABLED)), "eip was disabled"),
         ((n1(**DELETED), n2(**DELETED)), "eip was deleted"),
-        ((n1(ago_ms=90_000), n2(ago_ms=60_000, is_uninstalled=True)), "the cluster has left"),
     ],
 )
 def test_deliberate_stop_closes_an_outage_and_says_so(
@@ -250,19 +245,87 @@ def test_failover_request_does_not_end_an_outage(down: Incident) -> None:
     assert down.alerts == [(20, "DOWN")]
 
 
-@pytest.mark.parametrize(
-    ("without_aws", "command"),
-    [((), "systemctl restart eip-agent"), (("n1",), "eip-arbiter failover web --to n2")],
-)
-def test_advice_for_a_silent_active_node_depends_on_what_its_peer_sees(
-    without_aws: tuple[str, ...], command: str
-) -> None:
-    [problem] = assess(
-        n1(ago_ms=60_000), n2(service=RUNNING, peers_without_aws=without_aws)
-    ).problems
-    assert (problem.severity, problem.command) == ("warning", command)
+def test_silent_active_node_that_its_peer_sees_needs_only_its_agent() -> None:
+    [problem] = assess(n1(ago_ms=60_000), n2(service=RUNNING)).problems
+    assert (problem.severity, problem.command) == ("warning", "systemctl restart eip-agent")
 
 
-@pytest.mark.parametrize("state", ["starting", "stopping", "demoting"])
+@pytest.mark.parametrize("state", ["starting", "stopping"])
 def test_operation_in_progress_gets_no_advice_to_force_a_failover(state: str) -> None:
     assert assess(n1(service=nginx(state)), n2()).problems[0].remediation == {"action": "status"}
+
+
+def test_promotion_in_progress_is_a_recovery() -> None:
+    problem = assess(n1(state="stopped", service=nginx("starting")), n2()).problems[0]
+    assert problem.remediation == {"action": "status"}
+    assert "nginx is starting there" in problem.details
+
+
+@pytest.mark.parametrize(("silent_ms", "severity"), [(8_000, None), (90_000, "warning")])
+def test_ip_that_moved_to_a_node_with_a_dead_agent_is_served(
+    silent_ms: int, severity: str | None
+) -> None:
+    """The node's last report shows the service as stopped, and is not overdue at first."""
+    dead = n1(state="stopped", public_ips=(), ago_ms=silent_ms)
+    cluster = assess(dead, n2(service=RUNNING), at={"changed_at_ms": NOW - 2_000})
+    assert (cluster.addresses[0].serving, cluster.severity) == ("yes", severity)
+
+
+def test_report_from_after_a_move_outweighs_that_of_a_peer() -> None:
+    stopped = n1(state="stopped", ago_ms=1_000)
+    cluster = assess(stopped, n2(service=RUNNING), at={"changed_at_ms": NOW - 2_000})
+    assert cluster.severity == "critical"
+
+
+SEEN_ON_N2 = replace(ON_N2, active_on=("n2",))
+IDLE_N1 = n1(state="stopped", service=SEEN_ON_N2)
+ACTIVE_N2 = n2(state="started", service=SEEN_ON_N2, pending_claims=("eip",))
+MOVING = {"holder": N2, "phase": Phase.MOVING, "changed_at_ms": NOW - 20_000}
+FOREIGN = {"holder": None, "rule": "", "interface_id": "eni-9", "is_foreign": True}
+ONLY_N1 = Membership((N1,))
+WITHOUT_IP = {
+    "EC2 denies the move": (
+        assess(IDLE_N1, ACTIVE_N2, at={**MOVING, "denied_term": 7}),
+        "EC2 refused to move 203.0.113.10 to n2",
+    ),
+    "EC2 is down": (assess(IDLE_N1, ACTIVE_N2, at=MOVING), "EC2 has not moved 203.0.113.10 to n2"),
+    "EC2 is down, and a dead agent last saw the IP": (
+        assess(IDLE_N1, n2(state="started", ago_ms=90_000, public_ips=(PUBLIC_IP,)), at=MOVING),
+        "EC2 has not moved 203.0.113.10 to n2",
+    ),
+    "unusable interface": (
+        assess(IDLE_N1, replace(ACTIVE_N2, private_ips=())),
+        "n2 is running eip, but has no private",
+    ),
+    "IP in use elsewhere": (
+        assess(n1(state="stopped", public_ips=()), ACTIVE_N2, at=FOREIGN),
+        "n2 is running eip, but may not take 203.0.113.10 from eni-9",
+    ),
+    "unverified node": (
+        assess(IDLE_N1, ACTIVE_N2, membership=ONLY_N1),
+        "Pacemaker runs eip on n2, which is not a confirmed member",
+    ),
+    "unverified node that no member sees": (
+        assess(n1(ago_ms=60_000), ACTIVE_N2, membership=ONLY_N1),
+        f"{N2} reports that it runs eip, but is not a confirmed member",
+    ),
+}
+
+
+@pytest.mark.parametrize("name", WITHOUT_IP)
+def test_service_on_a_node_without_the_ip_is_down(name: str) -> None:
+    cluster, reason = WITHOUT_IP[name]
+    assert cluster.problems[0].kind == "down"
+    assert reason in cluster.problems[0].details
+
+
+def test_running_node_without_its_private_ip_gets_the_command_that_assigns_it() -> None:
+    node = replace(ACTIVE_N2, missing_private_ips=ACTIVE_N2.private_ips)
+    assert "assign-private-ip-addresses" in assess(IDLE_N1, node).problems[0].command
+
+
+def test_failback_after_a_denied_move_is_not_planned_work() -> None:
+    request = FailoverRequest("r-back", N1, False, NOW - 20_000, NOW + 600_000, is_failback=True)
+    cluster = assess(IDLE_N1, ACTIVE_N2, at={**MOVING, "denied_term": 7, "request": request})
+    assert cluster.severity == "critical"
+    assert "operator" not in " ".join(problem.message for problem in cluster.problems)

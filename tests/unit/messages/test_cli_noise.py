@@ -23,7 +23,7 @@ from eip_arbiter.ports import Ec2Error, FailureKind
 from eip_arbiter_cli import moves
 from eip_arbiter_cli.__main__ import main
 from eip_arbiter_cli.client import ControlPlane, ExitCode
-from eip_contract.report import ReasonCode, RequestProgress
+from eip_contract.report import RequestProgress
 
 from tests.simulation.model.memory_store import MemoryStore
 from tests.support.builders import NOW, POLICY, node_report
@@ -34,8 +34,8 @@ from tests.support.noise import VARIANTS, Noise, strip_text
 
 REQUEST_ID = "switchover-0"
 SWITCHOVER = "switchover web --to n2 --yes"
-BANNED = {"could_run": False, "next_node": "", "reason_code": ReasonCode.BANNED_BY_COMMAND}
-NO_QUORUM = {"next_node": "", "reason_code": ReasonCode.NO_QUORUM}
+BANNED = {"could_run": False}
+UNKNOWN = {"could_run": None}
 
 Step = tuple[int, dict[str, Any]] | dict[str, Any]
 """A node's number and how its report differs from an idle one, or another operator's request."""
@@ -158,7 +158,7 @@ SCENARIOS = {
         "status www", ExitCode.REFUSED, "Unknown cluster 'www'. Known clusters: web"
     ),
     "status": Scenario("status web", ExitCode.PROBLEMS, "Run: ", standby=BANNED),
-    "doctor": Scenario("doctor web", ExitCode.PROBLEMS, "See docs/runbook.md#", standby=NO_QUORUM),
+    "doctor": Scenario("doctor web", ExitCode.PROBLEMS, "See docs/runbook.md#", standby=UNKNOWN),
     "list": Scenario("list", ExitCode.OK),
     "history": Scenario("history web --verbose", ExitCode.OK, "R050"),
     "healthy doctor": Scenario("doctor web", ExitCode.OK),
@@ -203,4 +203,4 @@ def test_cli_requests_responses_and_exit_status_are_unchanged_by_noise(
     for variant, wording in VARIANTS.items():
         noise = Noise(wording)
         assert run_scenario(SCENARIOS[name], noise, capsys) == expected, variant
-        assert {"message", "HistoryEntry", "ResourceState"} <= noise.replaced.keys()
+        assert {"message", "HistoryEntry"} <= noise.replaced.keys()

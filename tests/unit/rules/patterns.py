@@ -20,8 +20,8 @@ from tests.simulation.model.memory_store import MemoryStore
 from tests.support.fake_notifier import NullNotifier
 
 BEGIN_MS = 1_795_352_400_000
-START_WAIT_MS = 18_000
-"""How long a start waits for its grant: the 20 s timeout minus the resource agent's reserve."""
+FAILOVER_LIMIT_MS = 18_000
+"""How long a claimant may have to wait for a holder that does not claim the address."""
 RUN_DURATION_MS = 21_000
 HOLDER_DELAY_MS = 7
 """How much longer than announced each of the holder's report intervals is."""
@@ -95,7 +95,7 @@ def assert_safe_and_live(pairs: Iterable[tuple[Pattern | None, Pattern]]) -> Non
         failover_ms = runner.measure_failover_ms(holder, claimant)
         if holder is None or not holder.claims:
             assert failover_ms is not None, f"{claimant} never replaces {holder}"
-            assert failover_ms <= START_WAIT_MS, f"{claimant} replaces {holder} too late"
+            assert failover_ms <= FAILOVER_LIMIT_MS, f"{claimant} replaces {holder} too late"
         elif not _may_replace_claiming_holder(holder, claimant):
             assert failover_ms is None, f"{claimant} must not replace {holder}"
 
@@ -196,7 +196,6 @@ class PatternRunner:
             self._seq,
             0,
             pattern.within_ms,
-            "heartbeat",
             pacemaker_status,
             tuple(Suspect(peer, for_ms) for peer in pattern.suspects),
             {"eip": ResourceState(pattern.state, for_ms)} if known else {},

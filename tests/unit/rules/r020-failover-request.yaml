@@ -106,13 +106,6 @@
   expect: {rule: R020, kind: update}
   message: "failover request ops-1 ended: i-0000000000000dead is no longer registered"
 
-- name: request-target-was-already-refused
-  description: The start on n2 has been refused, so it would fail even if n2 got the IP now.
-  extends: split-brain-is-already-recorded
-  changes: {addresses.eip.request.target: n2}
-  expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
-
 - name: request-target-lacks-the-private-ip
   description: EC2 cannot associate the IP with the target, even if the request is forced.
   extends: request-target-claims
@@ -206,3 +199,55 @@
   changes: {addresses.eip.denied: true}
   expect: {rule: R020, kind: update}
   message: "failover request ops-1 ended: n1 was refused by EC2; `eip-arbiter doctor` shows the cause"
+
+- name: request-ends-a-split-brain
+  description: The request overrides the earlier decision to keep the IP on n1.
+  extends: split-brain-is-already-recorded
+  changes: {addresses.eip.request.target: n2}
+  expect: {rule: R020, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip): an operator requested it (request ops-1)"
+
+- name: switchover-is-denied
+  description: >-
+    The service has moved to n2, but EC2 keeps the IP on n1. A second request moves the service
+    back.
+  nodes:
+    n1: {}
+    n2: {resources: {eip: started for 1 s}}
+  addresses:
+    eip: {holder: n2, found_on: n1, phase: moving, granted: 500 ms ago, denied: true,
+          request: {target: n2}}
+  expect: {rule: R020, kind: update}
+  message: "failover request ops-1 ended: n2 was refused by EC2; `eip-arbiter doctor` shows the cause; failover request ops-1-back moves the service back to n1"
+
+- name: failback-is-denied
+  description: A failback of a failback could move the service back and forth forever.
+  extends: switchover-is-denied
+  changes: {addresses.eip.request.failback: true}
+  expect: {rule: R020, kind: update}
+  message: "failover request ops-1 ended: n2 was refused by EC2; `eip-arbiter doctor` shows the cause"
+
+- name: denied-switchover-from-a-node-in-standby-mode
+  description: n1 cannot run the service, so there is no failback.
+  extends: switchover-is-denied
+  changes: {nodes.n1.pacemaker: standby}
+  expect: {rule: R020, kind: update}
+  message: "failover request ops-1 ended: n2 was refused by EC2; `eip-arbiter doctor` shows the cause"
+
+- name: witness-for-a-request
+  description: >-
+    n1 sees the service start on the target before the target reports it. The move still counts as
+    the operator's, and not as an automatic failover.
+  extends: planned-move-to-a-node-without-an-agent
+  changes: {nodes.n2.received: 1.5 s ago, addresses.eip.request.target: n2}
+  expect: {rule: R020, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip): an operator requested it (request ops-1)"
+
+- name: agent-of-the-target-dies-during-the-move
+  description: >-
+    The request fails, because only the target's agent can confirm it. R062 then lets the IP follow
+    the service.
+  extends: planned-move-to-a-node-without-an-agent
+  changes: {addresses.eip.request.target: n2}
+  expect: {rule: R020, kind: update}
+  message: "failover request ops-1 ended: n2 stopped reporting 40 s ago"

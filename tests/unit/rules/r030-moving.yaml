@@ -101,3 +101,46 @@
   changes: {nodes.n2.moved_externally: [eip]}
   expect: {rule: R031, kind: resume}
   message: "the move of 203.0.113.10 (eip) to n2 is left to another resource agent"
+
+- name: arbiter-returns-to-a-move-to-a-dead-node
+  description: >-
+    The arbiter was down for ten minutes, during which n2 died and n1 took the IP. The first report
+    of n1 has just arrived.
+  nodes:
+    n1: {next_within: 1 s, resources: {eip: started for 300 s}, awaiting: [eip], lost: {n2: 300 s},
+         challenging_for: 100 ms, public_ips: [203.0.113.10]}
+    n2: {received: 595 s ago, resources: {eip: started for 1 s}}
+  addresses:
+    eip: {holder: n2, found_on: n1, phase: moving, granted: 10 min ago, deadline: 590 s ago}
+  expect: {rule: R031, kind: keep}
+  message: "the move of 203.0.113.10 (eip) to n2 is waiting: n2 has stopped reporting"
+
+- name: dead-target-stays-silent
+  description: n2 has had its 3 s to report, so n1 gets the grant.
+  extends: arbiter-returns-to-a-move-to-a-dead-node
+  changes: {nodes.n1.challenging_for: 3 s}
+  expect: {rule: R070, kind: grant, to: n1}
+  message: "n1 gets 203.0.113.10 (eip): n2 stopped reporting (3.0 s); its instance metadata already shows the IP"
+
+- name: reconciler-runs-before-any-report-arrives
+  description: Nothing is known about either node, so the IP stays where it is.
+  extends: arbiter-returns-to-a-move-to-a-dead-node
+  changes: {nodes.n1.received: 595 s ago}
+  expect: {rule: R031, kind: keep, routine: true}
+  message: "the move of 203.0.113.10 (eip) to n2 is waiting: n2 has stopped reporting"
+
+- name: move-to-a-witnessed-node-is-overdue
+  description: >-
+    The agent of n2 is dead, and its last report shows the service as stopped. n1 sees the service
+    on n2, so the move must finish.
+  extends: planned-move-to-a-node-without-an-agent
+  changes: {addresses.eip.holder: n2, addresses.eip.found_on: n1, addresses.eip.phase: moving}
+  expect: {rule: R031, kind: resume}
+  message: "the move of 203.0.113.10 (eip) to n2 did not finish and is being resumed"
+
+- name: witness-no-longer-sees-the-target
+  description: Without a witness, nothing shows that n2 is alive.
+  extends: move-to-a-witnessed-node-is-overdue
+  changes: {nodes.n1.active_on: []}
+  expect: {rule: R031, kind: keep, routine: true}
+  message: "the move of 203.0.113.10 (eip) to n2 is waiting: n2 has stopped reporting"

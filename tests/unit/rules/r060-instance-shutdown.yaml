@@ -14,8 +14,8 @@
   extends: holder-instance-is-stopping
   changes: {nodes.n1.ec2.state: running}
   near_miss_of: R060
-  expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+  expect: {rule: R999, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 10.0 s left to report"
 
 - name: holder-instance-has-restarted
   description: >-
@@ -23,8 +23,8 @@
   extends: holder-instance-is-stopping
   changes: {nodes.n1.ec2.incarnation: 0}
   near_miss_of: R060
-  expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+  expect: {rule: R999, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 10.0 s left to report"
 
 - name: ec2-event-from-before-a-restart
   description: >-
@@ -33,8 +33,8 @@
   extends: holder-instance-is-stopping
   changes: {nodes.n1.ec2.received: 31.001 s ago}
   near_miss_of: R060
-  expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+  expect: {rule: R999, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 10.0 s left to report"
 
 - name: holder-is-stopping-and-no-node-claims
   description: EC2 reports that the holder is stopping, but no node has started the service yet.

@@ -24,15 +24,6 @@
   expect: {rule: R061, kind: grant, to: n2}
   message: "n2 gets 203.0.113.10 (eip): n1 reports the resource as failed"
 
-- name: holder-is-unhealthy
-  description: n1 is red and failed to stop nginx, so Pacemaker cannot stop the IP there.
-  nodes:
-    n1: {resources: {eip: started for 60 s with nginx failed}, failing: [red]}
-    n2: {next_within: 500 ms, resources: {eip: starting for 100 ms}, awaiting: [eip]}
-  addresses: {eip: {holder: n1}}
-  expect: {rule: R061, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip): n1 is unhealthy: its agent reports \u201cred\u201d"
-
 - name: pacemaker-stopped-on-the-holder
   description: The cluster software was shut down on n1.
   nodes:
@@ -49,8 +40,8 @@
   extends: pacemaker-stopped-on-the-holder
   changes: {nodes.n1.pacemaker: pending}
   near_miss_of: R061
-  expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+  expect: {rule: R999, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 11.0 s left to report"
 
 - name: release-without-a-claim
   description: n1 has released the address, but keeps it until n2 starts the service.
@@ -100,13 +91,16 @@
   expect: {rule: R061, kind: grant, to: n2}
   message: "n2 gets 203.0.113.10 (eip): n1 is not running the resource; another resource agent moves the IP"
 
-- name: red-holder-without-its-service-and-a-red-claimant
-  description: >-
-    Pacemaker tolerates red health for the IP, but not for nginx. n2 is red too, so a move would
-    not start nginx, and n1 would then take the IP back.
-  nodes:
-    n1: {resources: {eip: started for 60 s with nginx stopped}, failing: [red]}
-    n2: {resources: {eip: starting for 20 s}, awaiting: [eip], challenging_for: 20 s, failing: [red]}
-  addresses: {eip: {holder: n1, granted: 60 s ago}}
+- name: part-of-the-service-failed-on-the-holder
+  description: The history names a resource that has failed on n1.
+  extends: planned-stop-of-the-holder
+  changes: {nodes.n1.resources.eip: stopped for 200 ms after a failure of nginx}
+  expect: {rule: R061, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip): n1 is not running the resource, and Pacemaker has recorded a failure of nginx there"
+
+- name: holder-is-unhealthy
+  description: Pacemaker can tolerate red health, so that is not a release.
+  extends: planned-stop-of-the-holder
+  changes: {nodes.n1.resources.eip: started for 60 s, nodes.n1.failing: [red]}
   expect: {rule: R999, kind: keep}
   message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 11.0 s left to report"

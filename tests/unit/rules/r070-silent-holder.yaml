@@ -53,12 +53,12 @@
   message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (11.0 s)"
 
 - name: member-holder-is-not-yet-overdue
-  description: One millisecond earlier, the holder's response to this challenge is still valid.
+  description: One millisecond earlier, the holder still has time to report.
   extends: member-holder-missed-its-report-deadline
   changes: {nodes.n1.received: 10.999 s ago}
   near_miss_of: R070
-  expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+  expect: {rule: R999, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 0.0 s left to report"
 
 - name: holder-responded-and-then-fell-silent
   description: n1 responded to the challenge 4 s ago, and its next report is overdue.
@@ -78,7 +78,7 @@
   changes: {nodes.n2.late: 1.001 s}
   near_miss_of: R070
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
 
 - name: holder-is-dead-and-no-node-claims
   description: >-
@@ -111,28 +111,18 @@
 - name: new-active-node-dies-after-a-late-claim
   description: >-
     n2 got the IP by a claim that arrived 6 s late, and died before its next report. The move may
-    have interrupted its connection to AWS, but the start on n1 has waited 12 s, which is the limit.
+    have interrupted its connection to AWS, so n1 has to wait.
   nodes:
     n1: {next_within: 500 ms, resources: {eip: starting for 12 s}, awaiting: [eip],
          lost: {n2: 12 s}, challenging_for: 12 s}
     n2: {received: 15 s ago, late: 6 s, resources: {eip: starting for 1 s}, awaiting: [eip]}
   addresses: {eip: {holder: n2, term: 8, granted: 15 s ago}}
-  expect: {rule: R070, kind: grant, to: n1}
-  message: "n1 gets 203.0.113.10 (eip): n2 stopped reporting (12.0 s)"
-
-- name: start-has-not-waited-12-seconds-for-the-new-active-node
-  description: >-
-    The start on n1 has waited one millisecond less, so the grace period of n2 still applies.
-  extends: new-active-node-dies-after-a-late-claim
-  changes: {nodes.n1.resources.eip: starting for 11.999 s}
-  near_miss_of: R070
   expect: {rule: R999, kind: keep}
   message: "n2 keeps 203.0.113.10 (eip) for now: n1 claims it, and n2 has 8.0 s left to report"
 
 - name: grace-period-of-the-new-active-node-has-ended
   description: >-
-    The start on n1 has waited less than 12 s, but the move was 23 s ago. n2 has had 20 s to
-    reconnect and 3 s to report.
+    The move was 23 s ago. n2 has had 20 s to reconnect and 3 s to report.
   extends: new-active-node-dies-after-a-late-claim
   changes: {nodes.n1.resources.eip: starting for 6 s, nodes.n2.received: 23 s ago,
             addresses.eip.granted: 23 s ago}
@@ -178,7 +168,7 @@
   changes: {nodes.n1.received: 5 s ago}
   near_miss_of: R070
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
 
 - name: node-boots-into-a-partition
   description: >-
@@ -221,21 +211,12 @@
   expect: {rule: R070, kind: grant, to: n2}
   message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.0 s)"
 
-- name: claimant-that-cannot-read-its-pacemaker
-  description: >-
-    Pacemaker runs the resource agent's start action on n2, so n2 claims the address regardless of
-    the output of crm_mon.
-  extends: power-loss-of-the-holder
-  changes: {nodes.n2.pacemaker: unknown}
-  expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.0 s)"
-
 - name: holder-reported-just-under-3-seconds-ago
   description: During a long challenge, silence is measured from the holder's last report.
   extends: holder-responded-and-then-fell-silent
   changes: {nodes.n1.received: 2.999 s ago}
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
 
 - name: member-holder-has-not-responded-yet
   description: A holder that its peer can reach may be silent until its report deadline.
@@ -278,13 +259,6 @@
   expect: {rule: R070, kind: grant, to: n2}
   message: "n2 gets 203.0.113.10 (eip): Corosync or Pacemaker stopped responding on n1"
 
-- name: holder-cannot-confirm-a-long-start
-  description: Without Pacemaker's status, a start is a claim for 5 s, which ended 3 s ago.
-  extends: holder-that-cannot-read-its-pacemaker
-  changes: {nodes.n1.resources.eip: starting for 7.8 s}
-  expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip): Corosync or Pacemaker stopped responding on n1"
-
 - name: restarted-holder-omits-the-resource
   description: >-
     If the holder omits the resource, silence is measured from the end of the second in which its
@@ -300,13 +274,6 @@
   changes: {nodes.n1.agent_started: 3 s ago}
   expect: {rule: R999, kind: keep}
   message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 1.0 s left to report"
-
-- name: claimant-cannot-confirm-a-long-start
-  description: Without Pacemaker's status, a start stops being a claim after 5 s.
-  extends: claimant-that-cannot-read-its-pacemaker
-  changes: {nodes.n2.resources.eip: starting for 5.001 s}
-  expect: {rule: R999, kind: keep, routine: true}
-  message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
 
 - name: grace-period-of-the-new-active-node-is-about-to-end
   description: n2 has one millisecond left to reconnect and report.
@@ -349,7 +316,7 @@
   extends: new-holder-started-the-service-and-then-died
   changes: {nodes.n1.resources.eip: started for 9 s}
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
 
 - name: another-ip-has-just-moved-to-the-holder
   description: The move of another IP can also interrupt the holder's connection to AWS.
@@ -372,3 +339,41 @@
     nodes.n2.challenging_for: 23 s
   expect: {rule: R070, kind: grant, to: n2}
   message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.0 s)"
+
+- name: claimant-that-cannot-read-its-pacemaker
+  description: A start is not a claim while the node cannot query Pacemaker.
+  extends: power-loss-of-the-holder
+  changes: {nodes.n2.pacemaker: unknown}
+  near_miss_of: R070
+  expect: {rule: R999, kind: keep, routine: true}
+  message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
+
+- name: arbiter-has-just-returned
+  description: >-
+    The reports of n2 resumed less than 3 s ago, after a gap. The gap might have been an outage of
+    the arbiter, which also hid the reports of n1.
+  extends: holder-responded-and-then-fell-silent
+  changes: {gap_ended: 2.999 s ago}
+  near_miss_of: R070
+  expect: {rule: R072, kind: update}
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+
+- name: holder-stays-silent-after-the-arbiter-has-returned
+  description: n1 has had 3 s to report since the gap ended.
+  extends: arbiter-has-just-returned
+  changes: {gap_ended: 3 s ago}
+  expect: {rule: R070, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.0 s)"
+
+- name: another-node-challenged-before-an-outage
+  description: >-
+    n3 lost contact with n1 just before an outage of the arbiter. The first challenge of n2 arrived
+    after the outage, so the silence of n1 counts only from then.
+  nodes:
+    n1: {received: 4 s ago, resources: {eip: started for 60 s}}
+    n2: {next_within: 250 ms, resources: {eip: starting for 1 s}, awaiting: [eip],
+         lost: {n1: 3.5 s}, challenging_for: 100 ms}
+    n3: {received: 3.5 s ago, next_within: 1 s, lost: {n1: 0 s}, challenging_for: 3.5 s}
+  addresses: {eip: {holder: n1}}
+  expect: {rule: R999, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 2.9 s left to report"

@@ -18,7 +18,7 @@
   changes: {nodes.n1.quorate: true}
   near_miss_of: R071
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
 
 - name: quorum-of-two-nodes-proves-nothing
   description: >-
@@ -27,7 +27,7 @@
   changes: {nodes.n2.quorum: two_node}
   near_miss_of: R071
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
 
 - name: holder-whose-pacemaker-has-just-started
   description: >-
@@ -37,7 +37,7 @@
   changes: {nodes.n1.pacemaker: pending}
   near_miss_of: R071
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
 
 - name: active-node-has-rejoined-the-quorate-side
   description: >-
@@ -47,7 +47,7 @@
   changes: {nodes.n2.members: [n1, n2, n3]}
   near_miss_of: R071
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
 
 - name: quorum-device-decides-between-two-nodes
   description: Two nodes are partitioned, and the quorum device has voted for n2.
@@ -65,4 +65,4 @@
   extends: quorate-side-of-three-nodes
   changes: {nodes.n2.quorate: false}
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"

@@ -8,14 +8,14 @@
          lost: {n1: 3 s}, challenging_for: 3 s}
   addresses: {eip: {holder: n1}}
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
 
 - name: split-brain-is-already-recorded
   description: The same node was refused before. It is refused again, without another record.
   extends: split-brain
-  changes: {addresses.eip.refused: {claimant: n2}}
+  changes: {addresses.eip.claimant: n2}
   expect: {rule: R072, kind: keep}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
 
 - name: report-at-the-same-time-as-the-challenge
   description: >-
@@ -43,7 +43,7 @@
   changes: {nodes.n1.received: 2.849 s ago}
   near_miss_of: R999
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
 
 - name: asymmetric-partition
   description: >-
@@ -55,7 +55,7 @@
          lost: {n1: 3 s}, challenging_for: 3 s}
   addresses: {eip: {holder: n1}}
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
 
 - name: claim-from-before-the-grant
   description: >-
@@ -72,8 +72,8 @@
   description: The same claim, received one millisecond after the grant, is a challenge.
   extends: claim-from-before-the-grant
   changes: {nodes.n1.received: 898 ms ago}
-  expect: {rule: R072, kind: update}
-  message: "n2 keeps 203.0.113.10 (eip): it is still reporting, so n1's claim is a split-brain and is refused; Pacemaker will stop the resource on n1"
+  expect: {rule: R999, kind: keep}
+  message: "n2 keeps 203.0.113.10 (eip) for now: n1 claims it, and n2 has 3.9 s left to report"
 
 - name: clock-went-back-a-little
   description: >-
@@ -82,7 +82,7 @@
   extends: split-brain
   changes: {nodes.n1.received: in 2 s}
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
 
 - name: holder-agent-restarts
   description: >-
@@ -91,7 +91,7 @@
   extends: split-brain
   changes: {nodes.n1.incarnation: 2}
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
 
 - name: delayed-claim-from-before-the-grant
   description: The claim arrived after the grant, but was not sent after it.
@@ -109,7 +109,7 @@
   extends: delayed-claim-from-before-the-grant
   changes: {nodes.n2.late: 4.999 s}
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
 
 - name: holder-reported-before-its-grant
   description: A report from before the holder's grant is not a response to the challenge.
@@ -123,4 +123,37 @@
   extends: holder-reported-before-its-grant
   changes: {nodes.n1.received: 500 ms ago}
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+
+- name: holder-is-a-moment-behind-in-a-planned-move
+  description: >-
+    The nodes reach each other, and n2 sees the service only on itself. The last report of n1 was
+    observed before the stop, so this is not a split-brain.
+  nodes:
+    n1: {view_age: 2 s, resources: {eip: started for 60 s}, active_on: [n1]}
+    n2: {next_within: 250 ms, resources: {eip: starting for 500 ms}, awaiting: [eip],
+         active_on: [n2], challenging_for: 500 ms}
+  addresses: {eip: {holder: n1}}
+  expect: {rule: R999, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 11.0 s left to report"
+
+- name: holder-sees-the-service-on-both-nodes
+  description: Both nodes run the service in one partition.
+  extends: holder-is-a-moment-behind-in-a-planned-move
+  changes: {nodes.n1.active_on: [n1, n2]}
+  expect: {rule: R072, kind: update}
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+
+- name: holder-cannot-reach-the-claimant
+  description: Only the holder has noticed the partition.
+  extends: holder-is-a-moment-behind-in-a-planned-move
+  changes: {nodes.n1.members: [n1]}
+  expect: {rule: R072, kind: update}
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+
+- name: claimant-has-the-name-of-the-holder
+  description: Two instances with one name cannot be in the same partition.
+  extends: holder-is-a-moment-behind-in-a-planned-move
+  changes: {nodes.n2.name: n1}
+  expect: {rule: R072, kind: update}
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n1's claim is a split-brain and is refused"

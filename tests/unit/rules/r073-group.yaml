@@ -20,7 +20,7 @@
   changes: {nodes.n1.resources.eip: started for 60 s}
   near_miss_of: R073
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.11 (vip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+  message: "n1 keeps 203.0.113.11 (vip): it is still reporting, so n2's claim is a split-brain and is refused"
 
 - name: group-is-moving-to-the-holder
   description: The last grant in the group went to n1.
@@ -28,7 +28,7 @@
   changes: {addresses.eip.granted: 91 s ago}
   near_miss_of: R073
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.11 (vip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+  message: "n1 keeps 203.0.113.11 (vip): it is still reporting, so n2's claim is a split-brain and is refused"
 
 - name: rest-of-the-group-is-stopped
   description: n2 has the other address, but does not run its resource.
@@ -36,4 +36,4 @@
   changes: {nodes.n2.resources.eip: stopped for 1 s in web}
   near_miss_of: R073
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.11 (vip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+  message: "n1 keeps 203.0.113.11 (vip): it is still reporting, so n2's claim is a split-brain and is refused"

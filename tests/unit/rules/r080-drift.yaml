@@ -92,3 +92,49 @@
   changes: {nodes.n1.received: 2.5 s ago, nodes.n2.challenging_for: 2 s}
   expect: {rule: R999, kind: keep}
   message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 1.0 s left to report"
+
+- name: claimant-already-has-the-ip
+  description: During a partition and an outage of the arbiter, an operator moved the IP to n2.
+  extends: drift-during-a-challenge
+  changes: {nodes.n2.public_ips: [203.0.113.10]}
+  expect: {rule: R081, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip): it had been moved away from n1; its instance metadata already shows the IP"
+
+- name: both-nodes-show-the-ip
+  description: The claimant's metadata alone does not take the IP from the holder.
+  extends: claimant-already-has-the-ip
+  changes: {nodes.n1.public_ips: [203.0.113.10]}
+  near_miss_of: R081
+  expect: {rule: R072, kind: update}
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+
+- name: holder-cannot-read-its-metadata
+  description: Missing data does not show that the holder has lost the IP.
+  extends: claimant-already-has-the-ip
+  changes: {nodes.n1.public_ips: unknown}
+  near_miss_of: R081
+  expect: {rule: R072, kind: update}
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+
+- name: metadata-of-both-nodes-lags
+  description: The IP has just moved from n2 to n1, and the metadata of both nodes is out of date.
+  extends: claimant-already-has-the-ip
+  changes: {addresses.eip.granted: 15 s ago}
+  near_miss_of: R081
+  expect: {rule: R072, kind: update}
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+
+- name: joining-instance-shows-the-ip
+  description: No member has confirmed n2, so its metadata is not trusted.
+  extends: claimant-already-has-the-ip
+  changes: {confirmed: [n1], joining: [n2]}
+  expect: {rule: R080, kind: grant, to: n1}
+  message: "n1 gets 203.0.113.10 (eip): it had been moved away from n1"
+
+- name: claimant-still-has-the-ip-during-a-move
+  description: EC2 has not yet moved the IP from n2 to n1. That does not undo the grant.
+  extends: claimant-already-has-the-ip
+  changes: {addresses.eip.phase: moving}
+  near_miss_of: R081
+  expect: {rule: R031, kind: resume}
+  message: "the move of 203.0.113.10 (eip) to n1 did not finish and is being resumed"

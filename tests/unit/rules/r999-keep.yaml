@@ -25,9 +25,9 @@
   message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
 
 - name: the-split-brain-is-over
-  description: The refused node stopped. The refusal is removed from the state.
+  description: The claimant has stopped the service, so it is removed from the state.
   extends: steady-state
-  changes: {addresses.eip.refused: {claimant: n2}}
+  changes: {addresses.eip.claimant: n2}
   expect: {rule: R999, kind: update}
   message: "the split-brain is over; n1 keeps 203.0.113.10 (eip)"
 

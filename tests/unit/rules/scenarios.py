@@ -16,7 +16,7 @@ from typing import Any
 
 import yaml
 from eip_arbiter.decision import decide
-from eip_arbiter.decision.models import ClusterState, Decision, Grant
+from eip_arbiter.decision.models import ClusterState, Decision, Grant, Membership
 
 from tests.support.builders import NOW, POLICY
 from tests.unit.rules.state_parser import parse_address, parse_node, take_choice
@@ -110,6 +110,13 @@ def parse_scenario(name: str, raw: dict[str, dict[str, Any]]) -> Scenario:
         resource: parse_address(section, resource, number, instances)
         for number, (resource, section) in enumerate(root.take_sections("addresses").items(), 1)
     }
+    members, joining = (
+        tuple(instances[key] for key in root.take_strings(kind))
+        for kind in ("confirmed", "joining")
+    )
+    gaps = {}
+    if root.has("gap_ended"):
+        gaps = dict.fromkeys(addresses, NOW - root.take_age_ms("gap_ended"))
     scenario = Scenario(
         name=root.take_str("name"),
         description=root.take_str("description"),
@@ -118,6 +125,8 @@ def parse_scenario(name: str, raw: dict[str, dict[str, Any]]) -> Scenario:
             version=12,
             nodes={node.instance_id: node for node in nodes_by_key.values()},
             addresses=addresses,
+            membership=Membership(members, joining),
+            gap_ended_at_ms=gaps,
         ),
         resource=root.take_str("address", next(iter(addresses), "")),
         expected=_parse_expected(expect, root.take_str("message")),

@@ -15,17 +15,16 @@ from eip_arbiter.decision.models import (
     Node,
     Phase,
 )
-from eip_contract.reply import Reply
 from eip_contract.report import (
     PACEMAKER_STATES,
     QUORUM_MODES,
     RESOURCE_STATES,
-    MissingService,
     RequestProgress,
     ResourceState,
 )
+from eip_contract.service import ServiceInstance, ServiceStatus
 
-from tests.support.builders import NOW, build_refusal, instance_id
+from tests.support.builders import NOW, instance_id
 from tests.unit.rules.yaml_reader import ScenarioError, Section, parse_duration_ms
 
 INSTANCE_STATES = ("pending", "running", "stopping", "stopped", "shutting-down", "terminated")
@@ -72,6 +71,11 @@ def _parse_report(
     members = tuple(dict.fromkeys(n for n in names if n not in lost))
     ips = section.take("public_ips", "unknown")
     resources = section.take("resources", {"eip": "stopped for 60 s"})
+    service = ServiceStatus(
+        instances=(ServiceInstance(name, section.take_str("service", "stopped")),),
+        active_on=section.take_strings("active_on"),
+        interrupted_for_ms=section.take_duration_ms("service_down_for", "0 s"),
+    )
     return LastReport(
         received_at_ms=NOW - section.take_age_ms("received", "0 s ago"),
         incarnation=incarnation,
@@ -86,12 +90,15 @@ def _parse_report(
         members=section.take_strings("members", members),
         suspects=lost,
         resources={
-            r: _parse_state(f"{section.path}.resources.{r}", t) for r, t in resources.items()
+            r: _parse_state(f"{section.path}.resources.{r}", t, service)
+            for r, t in resources.items()
         },
         pending_claims=section.take_strings("awaiting"),
         health_failures=section.take_strings("failing"),
         public_ips=None if ips == "unknown" else tuple(ips),
         delay_ms=section.take_duration_ms("late", "0 s"),
+        age_ms=section.take_duration_ms("view_age", "0 s"),
+        fencing=section.take_section("fencing").take_remaining(),
         externally_managed=section.take_strings("moved_externally"),
         request=_parse_progress(section.take_section("progress"))
         if section.has("progress")
@@ -107,15 +114,18 @@ def _parse_progress(section: Section) -> RequestProgress:
     return progress
 
 
-def _parse_state(path: str, text: str) -> ResourceState:
-    text, _, part = text.partition(" with ")  # Such as "with nginx failed"
-    missing = MissingService(*part.split()) if part else None
+def _parse_state(path: str, text: str, service: ServiceStatus) -> ResourceState:
+    text, _, failed_resource = text.partition(" after a failure of ")
     text, _, group = text.partition(" in ")
     state, _, duration = text.partition(" for ")
     if state not in RESOURCE_STATES:
         raise ScenarioError(f"{path}: {state!r} is not one of {', '.join(RESOURCE_STATES)}")
     return ResourceState(
-        state, parse_duration_ms(path, duration), group=group, missing_service=missing
+        state,
+        parse_duration_ms(path, duration),
+        group=group,
+        failed_resource=failed_resource,
+        service=service,
     )
 
 
@@ -146,7 +156,7 @@ def parse_address(
     """Build the cluster's `number`th address. `instances` maps node keys to instance IDs."""
     holder = section.take_str("holder")
     request = section.take_section("request") if section.has("request") else None
-    refusal = section.take_section("refused") if section.has("refused") else None
+    claimant = section.take_str("claimant", "")
     instance = None if holder == "none" else instances.get(holder, holder)
     found_on = instances.get(section.take_str("found_on", holder), instance)
     address = Address(
@@ -163,11 +173,11 @@ def parse_address(
         changed_at_ms=NOW - section.take_age_ms("granted", "60 s ago"),
         rule="R050",
         request=_parse_failover_request(request, instances) if request else None,
-        replies=_parse_refusal(refusal, instances) if refusal else {},
+        split_brain_claimant=instances[claimant] if claimant else None,
     )
     if section.take_bool("denied", default=False):
         address = replace(address, denied_term=address.term)
-    for part in (section, request, refusal):
+    for part in (section, request):
         if part:
             part.reject_unknown_keys()
     return address
@@ -181,10 +191,5 @@ def _parse_failover_request(section: Section, instances: dict[str, str]) -> Fail
         force=section.take_bool("force", default=False),
         issued_at_ms=NOW - section.take_age_ms("issued", "1 s ago"),
         until_ms=NOW - section.take_age_ms("until", "in 60 s"),
-    )
-
-
-def _parse_refusal(section: Section, instances: dict[str, str]) -> dict[str, Reply]:
-    return build_refusal(
-        instances[section.take_str("claimant")], NOW - section.take_age_ms("at", "1 s ago")
+        is_failback=section.take_bool("failback", default=False),
     )

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 import yaml
-from eip_arbiter.decision.models import LastReport, Update
+from eip_arbiter.decision.models import Grant, LastReport, Update
 from eip_arbiter.decision.rules import RULES
 
 from tests.support.builders import N2, NOW
@@ -33,7 +33,7 @@ def test_rules_make_the_expected_decision(scenario: Scenario) -> None:
 @pytest.mark.parametrize("could_run", [True, False])
 def test_decision_does_not_depend_on_scheduler_prediction(could_run: bool) -> None:
     """A claim means that Pacemaker runs the resource, so a prediction must not affect a move."""
-    prediction = {"could_run": could_run, "next_node": "n9" if could_run else "", "reason": "a ban"}
+    prediction = {"could_run": could_run}
     for scenario in load_scenarios().values():
         nodes = {
             instance: replace(node, report=node.report and with_prediction(node.report, prediction))
@@ -65,21 +65,30 @@ def test_ended_request_is_removed_only_if_the_targets_report_is_still_the_newest
         request, decision = scenario.state.addresses["eip"].request, scenario.decide()
         assert request is not None
         assert isinstance(decision, Update)
-        assert decision.request is None, scenario.name
+        assert decision.request is None or decision.request.id == "ops-1-back", scenario.name
+        assert bool(decision.request) == ("ops-1-back" in scenario.expected.message), scenario.name
         if request.target in scenario.state.nodes:
             assert request.target in {version.instance_id for version in decision.read_set}
 
 
 @pytest.mark.parametrize(
-    ("name", "replies"),
-    [("split-brain", {N2: ("split", 1, 102, NOW)}), ("the-split-brain-is-over", {})],
+    ("name", "claimant"), [("split-brain", N2), ("the-split-brain-is-over", None)]
 )
-def test_refusal_is_stored_for_the_duration_of_a_split_brain(
-    name: str, replies: dict[str, Any]
+def test_claimant_is_stored_for_the_duration_of_a_split_brain(
+    name: str, claimant: str | None
 ) -> None:
     decision = load_scenarios()[name].decide()
     assert isinstance(decision, Update)
-    assert decision.replies == replies
+    assert (decision.split_brain_claimant, decision.is_quiet) == (claimant, False)
+
+
+def test_witnessed_grant_depends_on_the_report_of_every_node() -> None:
+    """A newer report of the holder, the target or any other member could contradict the witness."""
+    for scenario in (*list_scenarios("R062", "grant"), load_scenarios()["witness-for-a-request"]):
+        decision = scenario.decide()
+        assert isinstance(decision, Grant)
+        read_ids = {version.instance_id for version in decision.read_set}
+        assert read_ids == scenario.state.verified_nodes.keys(), scenario.name
 
 
 def list_scenarios(rule: str, kind: str) -> list[Scenario]:

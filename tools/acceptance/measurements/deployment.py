@@ -21,7 +21,6 @@ _OPTIONAL_FEATURES = {
     "VerifyEventSenders": re.compile(r"\bBus: (?!Resource creation cancelled)"),
 }
 """For each parameter that turns a feature off, the deployment errors that the feature can cause."""
-_FUNCTION_URL_CHECK = "Function URL"
 _BOOT_STATUS = re.compile(r"^status: (\w+)", re.MULTILINE)
 
 
@@ -160,24 +159,26 @@ def check_node_doctor(run: Run) -> list[Result]:
     problems = [
         "{node}: {level}: {check}: {message} -> {remediation}".format_map(finding)
         for finding in findings
-        # The function URL has its own check.
-        if finding["level"] in {"failure", "warning"} and finding["check"] != _FUNCTION_URL_CHECK
+        if finding["level"] in {"failure", "warning"}
     ]
     message = "; ".join(problems) or f"{len(findings)} checks passed"
     return [Result("node_doctor", message, pass_if(passed))]
 
 
 def check_function_url(run: Run) -> list[Result]:
-    """Run `eip-agent doctor`, which resends the agent's last report to the function URL."""
+    """Check that a node's signed request reaches the arbiter.
+
+    The agents send every other heartbeat to the URL, so `eip-agent doctor` shows whether the
+    arbiter also accepts their reports there.
+    """
     if run.stacks.get_outputs(run.names.arbiter_stack)["FunctionUrl"] == "none":
         raise PrerequisiteError("arbiter_stack")
     _, standby = run.get_active_and_standby()
-    for finding in _run_doctor(run, standby):
-        if finding["check"] == _FUNCTION_URL_CHECK:
-            if finding["level"] == "note":
-                raise AcceptanceError(finding["message"])
-            return [Result("function_url", finding["message"], pass_if(finding["level"] == "ok"))]
-    raise AcceptanceError("eip-agent doctor did not check the function URL")
+    instance = run.get_instances()[standby]
+    run.nodes.run(instance, commands.INSTALL_PROBE)
+    output = run.nodes.run(instance, commands.run_probe("call"), timeout=120)
+    response = str(json.loads(output)["response"])
+    return [Result("function_url", response, pass_if(response == "reached"))]
 
 
 def _run_doctor(run: Run, node: str) -> list[Mapping[str, Any]]:

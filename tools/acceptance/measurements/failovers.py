@@ -122,9 +122,9 @@ def _measure_failover(
     if follow_up:
         run.nodes.run(instance, follow_up)
     problem, repair = run.restore_health(timing.health_timeout)
-    failures = (
-        _find_remaining_failures(run, instance) if run.has_measured("systems_manager") else []
-    )
+    failures = []
+    if run.has_measured("systems_manager"):
+        failures = parse_failures(run.nodes.run(instance, commands.CLUSTER_STATUS))
     result = evaluation.evaluate_failover(check_id, grant, service_start, failures, stale_tables)
     if problem:
         run.unhealthy_since = check_id if run.find_problem() else ""
@@ -160,16 +160,6 @@ def _wait_for_page(run: Run, responses: Sequence[Response]) -> str:
     except AcceptanceError as error:
         return str(error)
     return ""
-
-
-def _find_remaining_failures(run: Run, instance: str) -> list[str]:
-    """Return the failures that Pacemaker still lists after the agents had time to clean up."""
-    deadline = time.monotonic() + run.timing.propagation_timeout
-    while True:
-        failures = parse_failures(run.nodes.run(instance, commands.CLUSTER_STATUS))
-        if not failures or time.monotonic() > deadline:
-            return failures
-        time.sleep(run.timing.poll_interval)
 
 
 def _find_grant_time(run: Run, old_term: int) -> float | None:

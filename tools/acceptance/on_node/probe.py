@@ -5,6 +5,7 @@
     probe.py page NAME ADDRESS SECONDS    Connect to a web server repeatedly.
     probe.py show NAME                    Print what one of these probes has recorded, as JSON.
     probe.py send SOURCE                  Send an event with this source, and print the response.
+    probe.py call                         Call the function URL, and print the outcome.
 
 The script uses the agent's settings and request signer, so it reaches AWS exactly as the agent
 does. Each probe keeps its record in a file on the node.
@@ -27,6 +28,7 @@ sys.path[:0] = os.environ.get("EIP_AGENT_LIBRARY", "/usr/lib/eip-agent").split(o
 AWS_INTERVAL_SECONDS = 0.5
 METADATA_INTERVAL_SECONDS = 0.25
 PAGE_INTERVAL_SECONDS = 0.1
+INVALID_REPORT = {"acceptance": "This report is intentionally invalid."}
 FOLDER = Path(os.environ.get("EIP_ACCEPTANCE_DIR", "/root"))
 AGENT_CONFIG = os.environ.get("EIP_AGENT_CONF", "/etc/eip-agent/eip-agent.conf")
 
@@ -44,6 +46,8 @@ def main(arguments: list[str]) -> None:
             sys.stdout.write((FOLDER / f"eip-acceptance-{name}.json").read_text())
         case ["send", source]:
             sys.stdout.write(json.dumps({"response": send_event(source)}))
+        case ["call"]:
+            sys.stdout.write(json.dumps({"response": call_function_url()}))
         case _:
             sys.exit(__doc__)
 
@@ -171,7 +175,7 @@ def send_event(source: str) -> str:
         "EventBusName": settings.bus,
         "Source": source,
         "DetailType": "Node Report",
-        "Detail": json.dumps({"acceptance": "This report is intentionally invalid."}),
+        "Detail": json.dumps(INVALID_REPORT),
     }
     client = ServiceClient("events", "1.1", settings, credentials, AwsClock(), read_seconds=10.0)
     try:
@@ -182,6 +186,19 @@ def send_event(source: str) -> str:
     if "EventId" in result:
         return "accepted"
     return f"{result['ErrorCode']}: {result.get('ErrorMessage')}"
+
+
+def call_function_url() -> str:
+    """Send an invalid report. Return "reached" if the arbiter rejects it, or else the error."""
+    from eip_agent.aws.client import AwsClock, ServiceClient  # noqa: PLC0415
+    from eip_agent.aws.http import AwsError  # noqa: PLC0415
+
+    settings, _, credentials = load_agent_context()
+    try:
+        ServiceClient("lambda", "", settings, credentials, AwsClock()).call("", INVALID_REPORT)
+    except AwsError as error:
+        return "reached" if error.code in ("malformed", "schema_version") else str(error)
+    return "the invalid report was accepted"
 
 
 if __name__ == "__main__":

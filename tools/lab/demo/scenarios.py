@@ -16,7 +16,6 @@ from tools.lab.demo.results import Result
 from tools.lab.deployment import (
     ARBITRATION_FUNCTIONS,
     CLUSTER_ID,
-    START_TIMEOUT_SECONDS,
     Deployment,
     fail_over,
     get_status,
@@ -25,7 +24,7 @@ from tools.lab.timeline import Event, Timeline
 
 _WAIT_SECONDS = 45.0
 _FIRST_START_SECONDS = 120.0
-"""The first start of the resource waits for cold starts, which are slow on a busy machine."""
+"""The first move of the IP waits for cold starts, which are slow on a busy machine."""
 _HEARTBEAT_WAIT_SECONDS = 11.0
 _OUTAGE_SECONDS = 6.0
 
@@ -143,12 +142,6 @@ class Demo:
             and not any(address["split_brain"] for address in status["addresses"])
         )
 
-    def has_failed_start(self, node: str) -> bool:
-        """Return True if the node sees a failed operation and does not run the resource."""
-        view = self.cluster.view(node)
-        resource = view.resource("eip") if view and view.failures else None
-        return resource is not None and node not in resource.running_on
-
     def expect_takeover(self) -> None:
         """Expect that the standby node becomes the only node that serves."""
         node = self.standby
@@ -173,15 +166,6 @@ class Demo:
         self.expect_eventually(self._is_status_healthy, "the arbiter reports a healthy cluster")
         self.expect(self.world.holder() == active, f"{active} has the IP")
 
-    def expect_failures_cleared(self, node: str) -> None:
-        """Expect that no recorded failure bans the resource from the node any longer."""
-
-        def is_cleared() -> bool:
-            view = self.cluster.view(node)
-            return view is not None and all(failure.node != node for failure in view.failures)
-
-        self.expect_eventually(is_cleared, f"{node} can take over again", 20)
-
     def expect_one_move(self, expected_rule: str) -> None:
         """Measure, and expect that this rule moved the IP once, to the standby node."""
         self.measure()
@@ -193,13 +177,13 @@ class Demo:
     @contextlib.contextmanager
     def expect_no_interruption(self) -> Iterator[None]:
         """Expect that the IP does not move and the service does not restart during the block."""
-        running_since = self.deployment.running_since(self.active)
+        running_since = self.cluster.running_since(self.active)
         yield
         self.measure()
         moves = self.aws.journal.moves(since=self.started_at)
         self.expect(not moves, f"no move, not {moves}")
         self.expect(
-            self.deployment.running_since(self.active) == running_since,
+            self.cluster.running_since(self.active) == running_since,
             f"the service on {self.active} is not restarted",
         )
 
@@ -219,11 +203,10 @@ class Demo:
             if events := self.timeline.since(since, kind):
                 self._record(**{f"{kind}_seconds": events[0].at - since})
         moves, grants = self.aws.journal.moves(since=since), self.timeline.since(since, "grant")
-        resource_started_at = self.deployment.running_since(self.standby)
-        fault_unix_time = time.time() - (time.monotonic() - since)
+        resource_started_at = self.cluster.running_since(self.standby)
         self._record(
             address_seconds=moves[-1].at - since if moves else None,
-            started_seconds=resource_started_at - fault_unix_time if resource_started_at else None,
+            started_seconds=resource_started_at - since if resource_started_at else None,
             unassigned_seconds=sum(
                 after.at - before.at
                 for before, after in itertools.pairwise(moves)
@@ -281,27 +264,22 @@ def _partition(demo: Demo) -> None:
     with demo.expect_no_interruption():
         demo.announce_fault(f"The network between {demo.active} and {demo.standby} fails")
         demo.cluster.partition(demo.standby)
-        demo.expect_eventually(
+        demo.wait(
             lambda: demo.timeline.since(demo.started_at, "claim", demo.standby),
             f"{demo.standby} claims the IP",
-            20,
         )
-        demo.log(
-            f"{demo.standby} assumes that {demo.active} is down and asks the arbiter for the IP"
-        )
+        demo.log(f"{demo.standby} assumes that {demo.active} is down, and starts the service too")
         demo.wait(
-            lambda: demo.has_failed_start(demo.standby),
-            f"the start on {demo.standby} is refused",
-            START_TIMEOUT_SECONDS + 10,
+            lambda: any(event.rule == "R072" for event in demo.timeline.since(demo.started_at)),
+            "rule R072 refuses the claim",
         )
-        demo.log(f"The arbiter refuses, because {demo.active} is still serving")
-        demo.expect(demo.deployment.running_on() == [demo.active], f"only {demo.active} serves")
+        demo.log(f"The arbiter keeps the IP on {demo.active}, which is still serving")
+        time.sleep(_OUTAGE_SECONDS)
+        demo.expect(len(demo.deployment.running_on()) == len(demo.cluster.nodes), "both nodes run")
         demo.log("The network is repaired")
         demo.cluster.heal()
         demo.expect_recovery(demo.active)
-    rules = {event.rule for event in demo.timeline.since(demo.started_at)}
-    demo.expect("R072" in rules, "rule R072 refuses the claim")
-    demo.expect_failures_cleared(demo.standby)
+    demo.log(f"Pacemaker has stopped the second instance of the service, on {demo.standby}")
 
 
 def _block_aws_on_all_nodes(demo: Demo) -> None:
@@ -331,7 +309,9 @@ def _request_failover(demo: Demo) -> None:
     demo.expect_takeover()
     demo.expect_one_move("R020")
     demo.expect_recovery(demo.standby)
-    demo.expect_failures_cleared(demo.active)
+    demo.expect_eventually(
+        lambda: not demo.cluster.node(demo.active).status.moves, "the request's ban is removed"
+    )
 
 
 @dataclass(frozen=True)

@@ -71,6 +71,7 @@ class World:
         node_names: The nodes, which are placed in zones a, b and c in turn.
         resources: The Pacemaker resources that get an Elastic IP. The first uses each node's
             primary private IP, and each of the others uses a secondary private IP.
+        uses_primary_private_ip: False if the first Elastic IP also uses a secondary private IP.
         overlays: Maps Pacemaker resources to overlay IPs, which initially route to the first node.
         tables: The number of route tables for the overlay IPs. Each has its own subnet.
         macs: MAC addresses by node name. The default is the address that EC2 assigns.
@@ -80,6 +81,7 @@ class World:
     nodes: dict[str, Node]
     addresses: dict[str, Address]
     overlays: dict[str, Overlay]
+    _first_private_ip_index = 0
     _macs: Mapping[str, str]
     _ec2: Any
 
@@ -91,6 +93,7 @@ class World:
         cluster_id: str = "demo",
         node_names: Sequence[str] = ("n1", "n2"),
         resources: Sequence[str] = ("eip",),
+        uses_primary_private_ip: bool = True,
         overlays: Mapping[str, str] | None = None,
         tables: int = 3,
         macs: Mapping[str, str] | None = None,
@@ -109,11 +112,12 @@ class World:
             for index, zone in enumerate(zones)
         ]
         self._subnets = subnets
-        self._private_ip_count = max(len(resources), 1)
+        self._first_private_ip_index = 0 if uses_primary_private_ip else 1
+        self._private_ip_count = max(self._first_private_ip_index + len(resources), 1)
         self.nodes = {name: self._launch_node(name, index) for index, name in enumerate(node_names)}
         self.addresses = {
             resource: self._allocate_address(resource, index)
-            for index, resource in enumerate(resources)
+            for index, resource in enumerate(resources, self._first_private_ip_index)
         }
         self._start_tracking()
         if overlays:
@@ -315,7 +319,7 @@ class World:
         Returns:
             The association ID.
         """
-        index = list(self.addresses).index(resource)
+        index = self._first_private_ip_index + list(self.addresses).index(resource)
         association_id: str = self._ec2.associate_address(
             AllocationId=self.addresses[resource].allocation_id,
             NetworkInterfaceId=self.nodes[node].interface_id,
@@ -323,11 +327,13 @@ class World:
         )["AssociationId"]
         return association_id
 
-    def holder(self, resource: str = "eip") -> str | None:
+    def holder(self, resource: str = "") -> str | None:
         """Return the name of the node that actually has a floating IP, without calling the API.
 
-        A node has an overlay IP only if all of its route tables point to that node.
+        The default is the first floating IP. A node has an overlay IP only if all of its route
+        tables point to that node.
         """
+        resource = resource or self.resources[0]
         if resource in self.overlays:
             targets = set(self.route_targets(resource).values())
             return targets.pop() or None if len(targets) == 1 else None

@@ -1,73 +1,103 @@
-"""The simulated cluster, which tracks membership and calls the resource agent as Pacemaker would.
+"""The simulated cluster, which tracks membership and places one service as Pacemaker would.
 
-A background thread advances the model in short ticks, and the public methods inject faults. The
-delays were measured on a real cluster.
+The model assumes `resource-stickiness=INFINITY`, `multiple-active=stop_unexpected`,
+`no-quorum-policy=ignore`, and no fencing. A background thread advances it in short ticks, and the
+public methods inject faults. The delays were measured on a real cluster.
 """
 
 from __future__ import annotations
 
-import itertools
-import os
 import random
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from pathlib import Path
-from xml.etree import ElementTree as ET
 
 from tools.lab.cluster.protocol import AwsBlockMode, ClusterError
-from tools.lab.cluster.status import ClusterView, parse_crm_mon
-from tools.lab.simulated.constraints import update_merge_bans, update_move_bans
-from tools.lab.simulated.node import SimulatedNode
-from tools.lab.simulated.output import format_crm_mon, format_quorumtool
-from tools.lab.simulated.plan import Member, Role, next_step, predict_roles
+from tools.lab.cluster.status import ClusterView, NodeView, ResourceView
+from tools.lab.simulated.node import NodeStatus, SimulatedNode
 
 LINK_DOWN_SECONDS = 0.4
-LINK_UP_SECONDS = 0.5
 REJOIN_SECONDS = 1.3
 MAX_ELECTION_SECONDS = 0.8
-MONITOR_INTERVAL_SECONDS = 10.0
 DC_DEADTIME_SECONDS = 2.0
-OPERATION_TIMEOUT_SECONDS = 20.0
+OPERATION_SECONDS = 0.1
 TICK_SECONDS = 0.02
 
-Partition = list[SimulatedNode]
+
+@dataclass(frozen=True)
+class _Configuration:
+    """The CIB's constraints; see `NodeStatus`. When partitions merge, the higher epoch wins."""
+
+    epoch: int = 0
+    moves: Mapping[str, str] = field(default_factory=dict)
+    preferred_node: str = ""
+
+
+@dataclass
+class _Member:
+    """A node on which Corosync and Pacemaker are running. Times are `time.monotonic()` values.
+
+    Attributes:
+        name: The node's name.
+        started_at: When Corosync and Pacemaker were started.
+        members: The nodes in this node's partition, including itself.
+        is_pending: The node waits for a peer before it acts alone.
+        is_leaving: A clean shutdown is in progress.
+        service_state: `stopped`, `starting`, `started` or `stopping`.
+        service_state_since: When the service entered that state.
+        joins_at: When each reachable peer becomes a member.
+        unreachable_since: When each other peer became unreachable, plus a random election delay.
+        shut_down: The peers that left the cluster cleanly.
+        instance_id: The instance ID that the node's agent has published, or "".
+    """
+
+    name: str
+    started_at: float
+    members: set[str]
+    is_pending: bool = True
+    is_leaving: bool = False
+    service_state: str = "stopped"
+    service_state_since: float = 0.0
+    joins_at: dict[str, float] = field(default_factory=dict)
+    unreachable_since: dict[str, float] = field(default_factory=dict)
+    shut_down: set[str] = field(default_factory=set)
+    instance_id: str = ""
 
 
 class SimulatedCluster:
-    """Implements `tools.lab.cluster.protocol.Cluster` for one resource or one group.
+    """Implements `tools.lab.cluster.protocol.Cluster` for two nodes and one resource or group.
 
     Args:
         folder: The parent folder of the nodes' folders.
-        resource_agent: The command that runs the resource agent, without the action.
         at_boot: Starts the daemons on a node that systemd would start.
         cut: Blocks a node's access to AWS in the given mode, or restores it if the mode is None.
-        size: The number of nodes.
         resources: The resource IDs. Several resources form a group.
         token_ms: Corosync's token timeout.
-        seed: The seed for the random duration of elections.
+
+    Attributes:
+        banned_nodes: The nodes from which an operator has banned the service. Callers change it.
     """
 
     def __init__(
         self,
         folder: Path,
         *,
-        resource_agent: Sequence[str],
         at_boot: Callable[[SimulatedCluster, str], None],
         cut: Callable[[str, AwsBlockMode | None], None],
-        size: int = 2,
         resources: Sequence[str] = ("eip",),
         token_ms: int = 1000,
-        seed: int = 1,
     ) -> None:
-        names = [f"n{number}" for number in range(1, size + 1)]
-        self._nodes = {name: SimulatedNode(name, folder / name) for name in names}
+        self.banned_nodes: set[str] = set()
+        self._nodes = {name: SimulatedNode(folder / name) for name in ("n1", "n2")}
+        self._configurations = dict.fromkeys(self._nodes, _Configuration())
+        self._running: dict[str, _Member] = {}
         self._resources = tuple(resources)
-        self._resource_agent = list(resource_agent)
         self._at_boot, self._set_aws_block = at_boot, cut
         # Corosync drops a member after the token timeout plus the consensus timeout (1.2 tokens).
         self._member_timeout_seconds = 2.2 * token_ms / 1000
-        self._random = random.Random(seed)  # noqa: S311 - Not used for security.
+        self._random = random.Random(1)  # noqa: S311 - Not used for security.
         self._isolated: set[str] = set()
         self._lock = threading.RLock()
         self._stopping = threading.Event()
@@ -82,12 +112,24 @@ class SimulatedCluster:
         """Return a node, for operations that the `Cluster` protocol does not offer."""
         return self._nodes[name]
 
+    def running_since(self, node: str) -> float | None:
+        """Return the `time.monotonic()` at which the service started on a node, or None."""
+        with self._lock:
+            member = self._running.get(node)
+            is_started = member is not None and member.service_state == "started"
+            return member.service_state_since if member and is_started else None
+
     def boot_all(self) -> None:
-        """Start the model, boot all nodes, and wait until they have formed a cluster."""
-        self._thread.start()
+        """Boot all nodes, start the model, and wait until the nodes have formed a cluster."""
         for name in self._nodes:
             self.power_on(name)
-        self.wait_until(self._has_full_membership, "all nodes are members")
+        for name in self._nodes:  # A slow boot of one node must not leave the other alone.
+            self.start(name)
+        self._thread.start()
+        self.wait_until(
+            lambda: all(set(n.status.members) == set(self._nodes) for n in self._nodes.values()),
+            "all nodes are members",
+        )
 
     def tear_down(self) -> None:
         """Stop the model and kill the processes of all nodes."""
@@ -100,30 +142,24 @@ class SimulatedCluster:
     def start(self, node: str) -> None:
         """Start Corosync and Pacemaker on a node that is powered on."""
         with self._lock:
-            state = self._nodes[node]
-            state.stack_running, state.leaving, state.members = True, False, {node}
-            state.reachable_since, state.unreachable_since, state.shut_down = {}, {}, set()
-            state.stack_started_at = time.monotonic()
-            state.last_active_node = state.move_target = None
-            state.move_bans, state.merge_bans = {}, {}
-            state.attribute, state.needs_probe = "", False
-            state.failures.clear()  # The node receives the current failures when it joins a peer.
+            self._running[node] = _Member(node, time.monotonic(), {node})
 
     def stop(self, node: str) -> None:
-        """Stop the resource on a node, and then stop Pacemaker and Corosync cleanly."""
+        """Stop the service on a node, and then stop Pacemaker and Corosync cleanly."""
         with self._lock:
-            self._nodes[node].leaving = True
-        self.wait_until(lambda: not self._nodes[node].stack_running, f"{node} has stopped")
+            if node in self._running:
+                self._running[node].is_leaving = True
+        self.wait_until(lambda: node not in self._running, f"{node} has stopped")
 
     def power_off(self, node: str) -> None:
         """Kill all processes of a node without warning."""
         with self._lock:
+            self._running.pop(node, None)
             self._nodes[node].power_off()
 
     def power_on(self, node: str) -> None:
         """Boot a node that is powered off."""
-        with self._lock:
-            self._nodes[node].is_powered_on = True
+        self._nodes[node].is_powered_on = True
         self._at_boot(self, node)
         self.start(node)
 
@@ -146,11 +182,30 @@ class SimulatedCluster:
         self._set_aws_block(node, None)
 
     def view(self, node: str) -> ClusterView | None:
-        """Return the parsed output of the fake `crm_mon` on a node."""
-        try:
-            return parse_crm_mon((self._nodes[node].folder / "crm_mon.xml").read_text())
-        except ET.ParseError:
+        """Return what `crm_mon` would show on a node."""
+        status = self._nodes[node].status
+        if status.state != "online":
             return None
+        nodes = tuple(
+            NodeView(
+                name,
+                online=name in status.members,
+                standby=False,
+                expected_up=name in (*status.members, *status.lost),
+            )
+            for name in self._nodes
+        )
+        active_on, states = tuple(status.resource_states), status.resource_states.values()
+        pending = next((state.title() for state in states if state != "started"), None)
+        role = "Started" if active_on else "Stopped"
+        resources = tuple(
+            ResourceView(
+                name, role, active_on, managed=True, failed=False, blocked=False, pending=pending
+            )
+            for name in self._resources
+        )
+        dc = min(status.members)
+        return ClusterView(with_quorum=True, dc=dc, nodes=nodes, resources=resources, failures=())
 
     def wait_until(self, condition: Callable[[], bool], what: str, seconds: float = 30.0) -> float:
         """Wait for the condition that `what` describes, and return the elapsed seconds.
@@ -166,240 +221,136 @@ class SimulatedCluster:
             time.sleep(TICK_SECONDS)
         return time.monotonic() - started_at
 
-    def run_resource_agent(self, node: str, action: str, resource: str = "") -> int:
-        """Run an action for a resource (by default the first), and return the exit code."""
-        state = self._nodes[node]
-        env = {
-            "PATH": os.environ["PATH"],
-            "OCF_ROOT": "/usr/lib/ocf",
-            "OCF_RESOURCE_INSTANCE": resource or self._resources[0],
-            "OCF_RESKEY_CRM_meta_timeout": str(int(OPERATION_TIMEOUT_SECONDS * 1000)),
-            "OCF_RESKEY_socket": str(state.folder / "run" / "agent.sock"),
-            "HA_RSCTMP": str(state.folder / "run"),
-        }
-        return state.run_action([*self._resource_agent, action], env, OPERATION_TIMEOUT_SECONDS)
-
-    def _has_full_membership(self) -> bool:
-        return all(node.members == set(self._nodes) for node in self._nodes.values())
-
     def _run(self) -> None:
         while not self._stopping.wait(TICK_SECONDS):
             with self._lock:
                 now = time.monotonic()
-                requests = []
-                for node in self._nodes.values():
-                    for request in node.list_requests():
-                        self._apply_request(node, request.read_text().splitlines())
-                        requests.append(request)
-                    bans = node.move_bans.items()
-                    node.move_bans = {name: b for name, b in bans if time.time() < b.expires_at}
-                    ends = node.merge_bans.items()
-                    node.merge_bans = {key: end for key, end in ends if time.time() < end}
-                    if node.stack_running:
-                        self._update_membership(node, now)
+                for name, node in self._nodes.items():
+                    for change in node.read_new_changes():
+                        if name in self._running:
+                            self._apply_change(self._running[name], change)
+                for member in self._running.values():
+                    self._update_membership(member, now)
                 for partition in self._find_partitions():
                     self._schedule(partition, now)
-                for node in self._nodes.values():
-                    self._write_outputs(node)
-                for request in requests:
-                    request.unlink()
+                for name in self._nodes:
+                    self._publish_status(name, now)
 
-    def _update_membership(self, node: SimulatedNode, now: float) -> None:
+    def _apply_change(self, member: _Member, change: Mapping[str, str]) -> None:
+        """Apply an agent's change. `ClearObstacles` has no effect, because the model has none."""
+        old = self._configurations[member.name]
+        moves, preferred_node = dict(old.moves), old.preferred_node
+        match change:
+            case {"kind": "PublishInstanceId", "instance_id": instance_id}:
+                member.instance_id = instance_id
+            case {"kind": "BeginMove", "request_id": request_id}:
+                moves[request_id] = member.name
+            case {"kind": "EndMove", "request_id": request_id}:
+                moves.pop(request_id, None)
+            case {"kind": "SetPreference", "node": node}:
+                preferred_node = node
+        if (new := _Configuration(old.epoch, moves, preferred_node)) != old:
+            for name in member.members:
+                if name == member.name or self._is_reachable(member, name):
+                    self._configurations[name] = replace(new, epoch=old.epoch + 1)
+
+    def _is_reachable(self, member: _Member, peer: str) -> bool:
+        return peer in self._running and (peer in self._isolated) == (member.name in self._isolated)
+
+    def _update_membership(self, member: _Member, now: float) -> None:
         """Add or remove each peer that has been reachable or unreachable for long enough."""
-        for name, peer in self._nodes.items():
-            if peer is node:
-                continue
-            if peer.stack_running and (name in self._isolated) == (node.name in self._isolated):
-                node.unreachable_since.pop(name, None)
-                since = node.reachable_since.setdefault(name, now)
-                if now - since > REJOIN_SECONDS and name not in node.members:
-                    self._join(node, peer)
+        for peer in self._nodes.keys() - {member.name}:
+            if self._is_reachable(member, peer):
+                member.unreachable_since.pop(peer, None)
+                if now > member.joins_at.setdefault(peer, now + REJOIN_SECONDS):
+                    member.members.add(peer)
+                    member.shut_down.discard(peer)
+                    both = (self._configurations[name] for name in sorted((member.name, peer)))
+                    self._configurations[member.name] = max(both, key=lambda each: each.epoch)
             else:
-                node.reachable_since.pop(name, None)
+                member.joins_at.pop(peer, None)
                 election_seconds = self._random.uniform(0, MAX_ELECTION_SECONDS)
-                since = node.unreachable_since.setdefault(name, now + election_seconds)
-                if name in node.shut_down or now - since > self._member_timeout_seconds:
-                    node.members.discard(name)
+                since = member.unreachable_since.setdefault(peer, now + election_seconds)
+                if now - since > self._member_timeout_seconds:
+                    member.members.discard(peer)
+        has_waited = not member.joins_at and now - member.started_at > DC_DEADTIME_SECONDS
+        if has_waited or len(member.members) > 1:
+            member.is_pending = False
 
-    def _join(self, node: SimulatedNode, peer: SimulatedNode) -> None:
-        node.members.add(peer.name)
-        node.shut_down.discard(peer.name)
-        # Pacemaker merges the two CIBs and keeps the failures of both.
-        node.failures.update(peer.failures)
-        node.merge_bans.update(peer.merge_bans)
-        node.last_active_node = node.last_active_node or peer.last_active_node
-
-    def _leave(self, node: SimulatedNode) -> None:
-        node.stack_running = node.leaving = False
-        for peer in self._nodes.values():
-            if node.name in peer.members and peer is not node:
-                peer.shut_down.add(node.name)
-
-    def _find_partitions(self) -> list[Partition]:
+    def _find_partitions(self) -> list[list[_Member]]:
         """Return the groups of nodes that agree on their membership."""
-        groups: dict[frozenset[str], Partition] = {}
-        for node in self._nodes.values():
-            if node.stack_running:
-                groups.setdefault(frozenset(node.members), []).append(node)
-        return [nodes for members, nodes in groups.items() if {n.name for n in nodes} == members]
+        groups: dict[frozenset[str], list[_Member]] = {}
+        for member in self._running.values():
+            if not member.is_pending:
+                groups.setdefault(frozenset(member.members), []).append(member)
+        return [group for names, group in groups.items() if {m.name for m in group} == names]
 
-    def _schedule(self, partition: Partition, now: float) -> None:
-        if len(partition) == 1 and now - partition[0].stack_started_at < DC_DEADTIME_SECONDS:
-            return  # After startup, Pacemaker waits for a peer before it acts alone.
-        for node in partition:
-            if node.needs_probe and not node.busy:
-                node.needs_probe = False
-                self._begin_probe(node)
-        # The resource has `multiple-active=block`, so only a probe can remove a duplicate.
-        is_blocked = sum(node.role != "Stopped" for node in partition) > 1
-        step = None if is_blocked else next_step(*_build_scheduler_input(partition))
-        if step is not None and not self._nodes[step.node].busy:
-            node = self._nodes[step.node]
-            node.role = "Starting" if step.operation == "start" else "Stopping"
-            node.role_since = time.monotonic()
-            self._begin_operation(node, step.operation)
-        for node in partition:
-            if node.role == "Started" and now >= node.next_monitor and not node.busy:
-                node.next_monitor = now + MONITOR_INTERVAL_SECONDS
-                self._begin_operation(node, "monitor")
-            if node.leaving and node.role == "Stopped" and not node.busy:
-                self._leave(node)
-
-    def _begin_probe(self, node: SimulatedNode) -> None:
-        def run() -> None:
-            running = [
-                r for r in self._resources if self.run_resource_agent(node.name, "monitor", r) == 0
-            ]
-            is_complete = len(running) == len(self._resources)
-            if not is_complete:  # The model has one role for the whole group.
-                for resource in reversed(running):
-                    self.run_resource_agent(node.name, "stop", resource)
-            with self._lock:
-                node.busy = False
-                if not is_complete:
-                    node.role, node.role_since = "Stopped", time.monotonic()
-
-        node.busy = True
-        threading.Thread(target=run, name=f"{node.name}-probe", daemon=True).start()
-
-    def _begin_operation(self, node: SimulatedNode, action: str) -> None:
-        # A group starts in order and stops in reverse order. The first failure ends the sequence.
-        resources = self._resources[::-1] if action == "stop" else self._resources
-
-        def run() -> None:
-            failures = (r for r in resources if self.run_resource_agent(node.name, action, r) != 0)
-            failed_resource = next(failures, "")
-            with self._lock:
-                node.busy = False
-                if node.is_powered_on:
-                    self._finish_operation(node, action, failed_resource)
-
-        node.busy = True
-        threading.Thread(target=run, name=f"{node.name}-{action}", daemon=True).start()
-
-    def _finish_operation(self, node: SimulatedNode, action: str, failed_resource: str) -> None:
-        now = time.monotonic()
-        if action == "start":
-            # The role is also "Started" after a failure, so that the scheduler runs a stop next.
-            node.role, node.role_since = "Started", now
-            node.next_monitor = now + MONITOR_INTERVAL_SECONDS
-        elif action == "stop":
-            node.role, node.role_since = "Stopped", now
-        for member in (self._nodes[name] for name in node.members):
-            if failed_resource and action != "stop":
-                member.failures[node.name] = f"{failed_resource}_{action}_0"
-            elif action == "start":
-                member.last_active_node = node.name
-
-    def _apply_request(self, node: SimulatedNode, arguments: list[str]) -> None:
-        """Apply a `crm_resource`, `cibadmin` or `attrd_updater` call to the caller's partition."""
-        target = arguments[arguments.index("--node") + 1] if "--node" in arguments else None
-        with self._lock:
-            if "--update" in arguments:
-                node.attribute = arguments[arguments.index("--update") + 1]
-            for name in node.members:
-                member = self._nodes[name]
-                clears_failure = "--cleanup" in arguments and name in member.failures
-                if target in (None, name) and (clears_failure or "--refresh" in arguments):
-                    member.needs_probe = member.role == "Started"
-                if {"--cleanup", "--refresh"} & set(arguments) and target is not None:
-                    member.failures.pop(target, None)
-                elif "--cleanup" in arguments:
-                    member.failures.clear()
-                elif "--move" in arguments:
-                    member.move_target = target
-                elif "--clear" in arguments and target in (None, member.move_target):
-                    member.move_target = None
-                elif arguments[0] in ("--patch", "--delete-all"):
-                    member.move_bans = update_move_bans(member.move_bans, arguments)
-                    member.merge_bans = update_merge_bans(member.merge_bans, arguments)
-
-    def _write_outputs(self, node: SimulatedNode) -> None:
-        """Update the files that the node's fake commands print."""
-        if not node.stack_running:
-            node.write_offline_output()
-            return
-        roles = {name: self._nodes[name].role for name in node.members}
-        self._write_crm_mon(node, "crm_mon.xml", roles, with_bans=True)
-        is_busy = {"Starting", "Stopping"} & set(roles.values())
-        node.write_output("dc-state", "S_TRANSITION_ENGINE" if is_busy else "S_IDLE")
-        self._write_predictions(node)
-        node.write_output("quorumtool", format_quorumtool(self.nodes, node.members))
-        links = "".join(
-            f"nodeid: {node_id} reachable\n"
-            for node_id, name in enumerate(self._nodes, 1)
-            if name != node.name and _is_link_up(node, name)
+    def _schedule(self, partition: Sequence[_Member], now: float) -> None:
+        """Finish or begin one operation, and let a node leave once its service has stopped."""
+        configuration = self._configurations[partition[0].name]
+        target = min(
+            (
+                member
+                for member in partition
+                if not member.is_leaving and member.name not in self.banned_nodes
+                if set(configuration.moves.values()) <= {member.name}
+            ),
+            key=lambda member: (
+                member.service_state == "stopped",
+                member.name != configuration.preferred_node,
+                member.name,
+            ),
+            default=None,
         )
-        node.write_output("cfgtool", f"Local node ID 1, transport knet\n{links}")
+        active = [member for member in partition if member.service_state != "stopped"]
+        if busy := next((member for member in active if member.service_state != "started"), None):
+            if now - busy.service_state_since >= OPERATION_SECONDS:
+                result = "started" if busy.service_state == "starting" else "stopped"
+                busy.service_state, busy.service_state_since = result, now
+        elif misplaced := next((member for member in active if member is not target), None):
+            misplaced.service_state, misplaced.service_state_since = "stopping", now
+        elif target and not active:
+            target.service_state, target.service_state_since = "starting", now
+        else:
+            for name in [member.name for member in partition if member.is_leaving]:
+                del self._running[name]
+                for member in partition:
+                    member.members.discard(name)
+                    member.shut_down.add(name)
 
-    def _write_predictions(self, node: SimulatedNode) -> None:
-        """Write the result of `crm_simulate` for each combination of members that could fail."""
-        names = sorted(node.members)
-        partition = [self._nodes[name] for name in names]
-        # The agent removes these bans from its copy of the CIB.
-        scheduler_input = _build_scheduler_input(partition, with_bans=False)
-        inputs = scheduler_input, dict(node.failures), set(node.shut_down)
-        if inputs == node.prediction_inputs:
+    def _publish_status(self, name: str, now: float) -> None:
+        """Update a node's status. Only membership changes and finished operations cause alerts."""
+        node, member = self._nodes[name], self._running.get(name)
+        old, new = node.status, self._build_status(member, now) if member else NodeStatus()
+        if new == old:
             return
-        node.prediction_inputs = inputs
-        for count in range(len(names)):
-            for failed_nodes in itertools.combinations(names, count):
-                suffix = "".join(f"{name}-" for name in failed_nodes)
-                roles = predict_roles(*scheduler_input, failed_nodes)
-                self._write_crm_mon(node, f"after-{suffix}.xml", roles, with_bans=False)
+        node.write_status(new)
+        before, after = old.resource_states.get(name), new.resource_states.get(name)
+        has_finished = before != after and after in ("started", None)
+        if member and (has_finished or new.members != old.members):
+            node.send_alert()
 
-    def _write_crm_mon(
-        self, node: SimulatedNode, file: str, roles: Mapping[str, Role], *, with_bans: bool
-    ) -> None:
-        xml = format_crm_mon(
-            names=self.nodes,
-            shut_down=node.shut_down,
-            roles=roles,
-            failed=node.failures,
-            resources=self._resources,
-            bans=node.move_bans if with_bans else {},
-            merge_bans=node.merge_bans if with_bans else (),
-            attributes={name: self._nodes[name].attribute for name in roles},
+    def _build_status(self, member: _Member, now: float) -> NodeStatus:
+        old, configuration = self._nodes[member.name].status, self._configurations[member.name]
+        names = sorted(member.members)
+        # Until an unreachable peer has left the membership, its last known state remains visible.
+        stale = {name for name in names if name in member.unreachable_since}
+        current = [self._running[name] for name in names if name not in stale]
+        states = {name: state for name, state in old.resource_states.items() if name in stale}
+        states |= {each.name: each.service_state for each in current}
+        instance_ids = {each.instance_id for each in current} - {""}
+        absent = self._nodes.keys() - member.members - member.shut_down
+        return NodeStatus(
+            state="pending" if member.is_pending else "online",
+            members={name: self.nodes.index(name) + 1 for name in names},
+            lost=[] if member.is_pending else sorted(absent),
+            unreachable=[
+                name
+                for name, since in member.unreachable_since.items()
+                if now - since > LINK_DOWN_SECONDS
+            ],
+            resource_states={n: state for n, state in sorted(states.items()) if state != "stopped"},
+            instance_ids=sorted(instance_ids.union(old.instance_ids if stale else ())),
+            moves=configuration.moves,
+            preferred_node=configuration.preferred_node,
         )
-        node.write_output(file, xml)
-
-
-def _build_scheduler_input(
-    nodes: Partition, *, with_bans: bool = True
-) -> tuple[list[Member], str | None, str | None]:
-    """Return the arguments of `next_step` for a partition."""
-    targets = {ban.target for node in nodes for ban in node.move_bans.values() if with_bans}
-    banned = {n.name for n in nodes if n.name in n.failures or targets - {n.name}}
-    banned |= {name for node in nodes for _, name in node.merge_bans if with_bans}
-    members = [Member(n.name, n.role, n.role_since, n.name in banned, n.leaving) for n in nodes]
-    last_active_node = next((n.last_active_node for n in nodes if n.last_active_node), None)
-    move_target = next((n.move_target for n in nodes if n.move_target), None)
-    return members, last_active_node, move_target
-
-
-def _is_link_up(node: SimulatedNode, peer: str) -> bool:
-    """Return the link state that Corosync reports, which lags behind the state of the network."""
-    now = time.monotonic()
-    if now - node.reachable_since.get(peer, now) > LINK_UP_SECONDS:
-        return True
-    return peer in node.members and now - node.unreachable_since.get(peer, now) < LINK_DOWN_SECONDS

@@ -1,208 +1,111 @@
-"""A simulated node: a folder with fake Pacemaker commands, and the processes that use them.
-
-The agent and the resource agent are the shipped programs. The Pacemaker and Corosync commands are
-shell scripts that exchange files with the model.
-
-To predict a failover, the agent runs `crm_simulate` and passes the resulting CIB to `crm_mon`. The
-fake `crm_simulate` writes only the names of the failed nodes into that CIB. The fake `crm_mon` then
-prints the file `after-NAMES.xml`, which the model has prepared for each combination of failures.
-"""
+"""A simulated node: its processes, and the files that connect its agent to the model."""
 
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 import shutil
 import signal
 import subprocess
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
-from tools.lab.simulated.constraints import Ban, MergeBans
-from tools.lab.simulated.output import INSTANCE_ATTRIBUTE, NOT_CONNECTED_XML
-from tools.lab.simulated.plan import Role
-
-# Like the real commands, a fake that changes the cluster returns only when the change is visible.
-# If the lab is killed, no process would ever end that wait.
-_SUBMIT_REQUEST = """request=$(mktemp "$node_dir/requests/.XXXXXX")
-printf '%s\\n' "$@" > "$request"
-queued=$node_dir/requests/$(basename "$request" | tr -d .)
-mv "$request" "$queued"
-while [ -e "$queued" ] && kill -0 "$lab_pid" 2>/dev/null; do sleep 0.02; done
-exit 0
-"""
-_FAKE_COMMANDS = {
-    "attrd_updater": f"""[ "$2" = {INSTANCE_ATTRIBUTE} ] || exit 0  # No other attribute is stored.
-{_SUBMIT_REQUEST}""",
-    "crm_mon": """if [ -n "$CIB_file" ]; then
-    while read -r key rest; do [ "$key" != failed: ] || failed=$rest; done < "$CIB_file"
-    exec cat "$node_dir/after-$failed.xml"
-fi
-cat "$node_dir/crm_mon.xml"
-! grep -q 'code="102"' "$node_dir/crm_mon.xml" || exit 102
-""",
-    "corosync-cfgtool": """[ -s "$node_dir/cfgtool" ] && exec cat "$node_dir/cfgtool"
-echo "Could not initialize corosync configuration API error 2" >&2
-exit 1
-""",
-    "corosync-quorumtool": 'cat "$node_dir/quorumtool"\n',
-    "cibadmin": f"""if [ "$1" != --query ]; then
-{_SUBMIT_REQUEST}fi
-echo '<cib validate-with="x"><configuration>'
-echo '<crm_config/><nodes/><resources/><constraints/></configuration><status/></cib>'
-""",
-    "crm_simulate": """for argument in "$@"; do
-    case "$argument" in
-    --xml-file=*) before=${argument#*=} ;;
-    --save-output=*) after=${argument#*=} ;;
-    --node-fail=*) failing="$failing${argument#*=}-" ;;
-    esac
-done
-while read -r key rest; do [ "$key" != failed: ] || failed=$rest; done < "$before"
-echo "failed: $failed$failing" > "$after"
-""",
-    "crm_resource": f"""case "$*" in *--stack*) exec echo "<pacemaker-result/>" ;; esac
-{_SUBMIT_REQUEST}""",
-    "crmadmin": 'cat "$node_dir/dc-state"\n',
-}
+LAUNCHER = Path(__file__).resolve().with_name("launcher.py")
 
 
-@dataclass
-class SimulatedNode:
-    """The state of a node. The cluster changes it under its lock, and processes see only files.
+@dataclass(frozen=True)
+class NodeStatus:
+    """The cluster as one node sees it. The default is a node on which Corosync is stopped.
 
     Attributes:
-        name: The node's name in Pacemaker.
-        folder: Contains the node's commands, logs and runtime files.
-        is_powered_on: The node is powered on.
-        stack_running: Corosync and Pacemaker are running.
-        stack_started_at: When they were started. All times are `time.monotonic()` values.
-        leaving: A clean shutdown of Corosync and Pacemaker is in progress.
-        role: The role of the resource on this node.
-        role_since: When the role last changed.
-        busy: A resource operation is in progress.
-        next_monitor: When the next monitor operation is due.
-        failures: The key of each failed operation that this node knows about, by node name.
-        reachable_since: When each reachable peer became reachable.
-        unreachable_since: When each other peer became unreachable, plus a random election delay.
-        members: The nodes in this node's partition, including itself.
-        shut_down: The peers that left the cluster cleanly.
-        last_active_node: The node on which the resource last started.
-        move_target: The target of an operator's `crm_resource --move`, until it is cleared.
-        move_bans: The bans of failover requests, by top-level resource.
-        merge_bans: The bans that keep the resource in place after a merge.
-        attribute: The value of the node's instance attribute, or "" if it is not set.
-        needs_probe: A cleanup or a refresh has requested a probe that has not begun yet.
-        processes: The processes that were started since the node booted.
-        prediction_inputs: The state from which the `after-NAMES.xml` files were last written.
+        state: `offline`, `pending` or `online`.
+        members: The node ID of each node in the partition, by name.
+        lost: The nodes that dropped out without a clean shutdown.
+        unreachable: The nodes whose links are down.
+        resource_states: `starting`, `started` or `stopping` for each member that runs the service.
+        instance_ids: The EC2 instance IDs that the members have published.
+        moves: The target of each ban, by the ID of its failover request.
+        preferred_node: The node that keeps the service after a merge, or "".
     """
 
-    name: str
-    folder: Path
-    is_powered_on: bool = False
-    stack_running: bool = False
-    stack_started_at: float = 0.0
-    leaving: bool = False
-    role: Role = "Stopped"
-    role_since: float = 0.0
-    busy: bool = False
-    next_monitor: float = 0.0
-    failures: dict[str, str] = field(default_factory=dict)
-    reachable_since: dict[str, float] = field(default_factory=dict)
-    unreachable_since: dict[str, float] = field(default_factory=dict)
-    members: set[str] = field(default_factory=set)
-    shut_down: set[str] = field(default_factory=set)
-    last_active_node: str | None = None
-    move_target: str | None = None
-    move_bans: dict[str, Ban] = field(default_factory=dict)
-    merge_bans: MergeBans = field(default_factory=dict)
-    attribute: str = ""
-    needs_probe: bool = False
-    processes: list[subprocess.Popen[bytes]] = field(default_factory=list)
-    prediction_inputs: object = None
+    state: str = "offline"
+    members: Mapping[str, int] = field(default_factory=dict)
+    lost: Sequence[str] = ()
+    unreachable: Sequence[str] = ()
+    resource_states: Mapping[str, str] = field(default_factory=dict)
+    instance_ids: Sequence[str] = ()
+    moves: Mapping[str, str] = field(default_factory=dict)
+    preferred_node: str = ""
 
-    def __post_init__(self) -> None:
-        for subfolder in ("bin", "requests", "run"):
-            (self.folder / subfolder).mkdir(parents=True, exist_ok=True)
-        for name, body in _FAKE_COMMANDS.items():
-            script = self.folder / "bin" / name
-            script.write_text(f"#!/bin/sh\nnode_dir='{self.folder}'\nlab_pid={os.getpid()}\n{body}")
-            script.chmod(0o755)
-        self.write_offline_output()
-        self.write_output("quorumtool", "")
 
-    def write_output(self, name: str, text: str) -> None:
-        """Atomically replace a file that a fake command prints, if its content has changed."""
-        path = self.folder / name
-        if not path.exists() or path.read_text() != text:
-            temporary = path.with_suffix(".new")
-            temporary.write_text(text)
-            temporary.replace(path)
+class SimulatedNode:
+    """A machine. See `launcher` for the agent's side of the files.
 
-    def write_offline_output(self) -> None:
-        """Make the fake commands report that Pacemaker and Corosync are not running."""
-        self.write_output("crm_mon.xml", NOT_CONNECTED_XML)
-        self.write_output("cfgtool", "")
+    Attributes:
+        folder: Contains the node's configuration and logs.
+        config: The agent's configuration file.
+        run_dir: The agent's `run_dir`, which does not survive a power loss.
+        is_powered_on: Whether the node is powered on.
+        status: The status that the agent reads.
+    """
 
-    def list_requests(self) -> list[Path]:
-        """Return a file for each waiting call of a command that changes the cluster.
+    def __init__(self, folder: Path) -> None:
+        self.folder, self.config, self.run_dir = folder, folder / "eip-agent.conf", folder / "run"
+        self.is_powered_on = False
+        self.status = NodeStatus()
+        self._processes: list[subprocess.Popen[bytes]] = []
+        self._changes, self._changes_read = folder / "changes.jsonl", 0
+        folder.mkdir(parents=True, exist_ok=True)
+        self._changes.touch()
+        self.write_status(self.status)
 
-        A file has one argument per line. Deleting the file ends the call.
-        """
-        return sorted((self.folder / "requests").glob("[!.]*"))  # Hidden files are incomplete.
+    def write_status(self, status: NodeStatus) -> None:
+        """Atomically replace the status. The agent sees it at its next poll."""
+        self.status = status
+        temporary = self.folder / "cluster.new"
+        temporary.write_text(json.dumps(asdict(status)))
+        temporary.replace(self.folder / "cluster.json")
 
-    def spawn(self, argv: Sequence[str], *, log: str, env: Mapping[str, str]) -> None:
-        """Start a daemon that is killed when the node powers off or the lab exits."""
-        wrapper = ["setpriv", "--pdeathsig", "KILL", "--"] if shutil.which("setpriv") else []
-        self._start_process([*wrapper, *argv], log, env)
+    def send_alert(self) -> None:
+        """Make the agent poll, as Pacemaker's alert agent does."""
+        with contextlib.suppress(OSError):  # The agent may not be running.
+            pipe = os.open(self.run_dir / "alerts", os.O_WRONLY | os.O_NONBLOCK)
+            with os.fdopen(pipe, "wb") as file:
+                file.write(b"\n")
 
-    def run_action(self, argv: Sequence[str], env: Mapping[str, str], seconds: float) -> int:
-        """Run the resource agent and return its exit code, or 1 if it exceeds `seconds`."""
-        process = self._start_process(argv, "resource-agent.log", env)
-        try:
-            return process.wait(seconds)
-        except subprocess.TimeoutExpired:
-            _signal_process_group(process, signal.SIGKILL)
-            return 1
+    def read_new_changes(self) -> list[dict[str, str]]:
+        """Return the changes that the agent has made since the last call."""
+        lines = self._changes.read_text().split("\n")[self._changes_read : -1]
+        self._changes_read += len(lines)
+        return [json.loads(line) for line in lines]
 
-    def send_signal(self, number: int) -> None:
-        """Send a signal to all processes of the node, including their children."""
-        for process in self.processes:
-            _signal_process_group(process, number)
-
-    def power_off(self) -> None:
-        """Kill all processes and clear the node's /run folder. Other files are preserved."""
-        self.send_signal(signal.SIGKILL)
-        self.processes.clear()
-        self.is_powered_on = self.stack_running = self.leaving = False
-        self.role, self.members = "Stopped", set()
-        for path in (self.folder / "run").iterdir():
-            if path.is_dir():
-                shutil.rmtree(path)
-            else:
-                path.unlink()
-        self.write_offline_output()
-
-    def _start_process(
-        self, argv: Sequence[str], log: str, env: Mapping[str, str]
+    def spawn(
+        self, argv: Sequence[str], *, log: str, env: Mapping[str, str]
     ) -> subprocess.Popen[bytes]:
+        """Start a daemon that is killed when the node powers off or the calling thread exits."""
+        wrapper = ["setpriv", "--pdeathsig", "KILL", "--"] if shutil.which("setpriv") else []
         with (self.folder / log).open("ab") as output:
             process = subprocess.Popen(
-                argv,
+                [*wrapper, *argv],
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=subprocess.STDOUT,
                 env=dict(env),
                 start_new_session=True,
             )
-        self.processes.append(process)
+        self._processes.append(process)
         return process
 
-
-def _signal_process_group(process: subprocess.Popen[bytes], number: int) -> None:
-    if process.poll() is None:
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(process.pid, number)
-    if number == signal.SIGKILL:
-        process.wait()
+    def power_off(self) -> None:
+        """Kill all processes and delete `run_dir`. Other files are preserved."""
+        for process in self._processes:
+            if process.poll() is None:
+                with contextlib.suppress(ProcessLookupError):
+                    os.killpg(process.pid, signal.SIGKILL)
+            process.wait()
+        self._processes.clear()
+        self.is_powered_on = False
+        shutil.rmtree(self.run_dir, ignore_errors=True)
+        self.write_status(NodeStatus())

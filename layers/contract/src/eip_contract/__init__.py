@@ -7,7 +7,7 @@ them. Both sides import this package:
 - `report`: the report that a node sends, and its parser.
 - `envelope`: the AWS events that carry a report and prove which instance sent it.
 - `state`: the part of a cluster's DynamoDB item that nodes read.
-- `reply`: the arbiter's reply to a node that wants to start a resource.
+- `service`, `fencing`: the parts of a report that describe the service and fencing.
 - `validation`: helpers that read untrusted JSON.
 
 The package is installed on cluster nodes, so it supports Python 3.9 and uses only the standard

@@ -1,7 +1,7 @@
 """The part of a node report that shows which nodes Pacemaker is fencing.
 
-These observations only inform operators. No failover rule uses them, so the parser drops unknown
-values instead of rejecting the report.
+The parser drops unknown values instead of rejecting the report, which would make a healthy node
+appear to be dead.
 """
 
 from __future__ import annotations
@@ -10,15 +10,14 @@ from eip_contract.validation import NAME_PATTERN, FieldReader
 
 FAILED = "failed"
 """The node is unclean, and an attempt to fence it has failed. Pacemaker might be trying again."""
-OVERDUE = "overdue"
-"""The node is unclean, and fencing has neither succeeded nor failed after several minutes."""
 PENDING = "pending"
 """The node is unclean, and the first attempt to fence it is in progress."""
 REQUIRED = "required"
 """The node is unclean, but fencing has not begun, for example because there is no quorum."""
-FENCED = "fenced"
-"""The node was fenced a few seconds ago, so Pacemaker is about to recover its resources."""
-FENCING_STATES = (FAILED, OVERDUE, PENDING, REQUIRED, FENCED)
+DOWN = "down"
+"""The node is offline and clean: Pacemaker has fenced it, or it has shut down."""
+UNCLEAN_STATES = (FAILED, PENDING, REQUIRED)
+FENCING_STATES = (*UNCLEAN_STATES, DOWN)
 
 
 def read_fencing(entries: FieldReader) -> dict[str, str]:

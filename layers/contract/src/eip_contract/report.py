@@ -6,7 +6,8 @@ next report replaces a lost one.
 
 Terms:
 
-- A node *claims* a floating IP when Pacemaker starts or runs the IP's resource on that node.
+- Each floating IP follows one Pacemaker resource, the *followed resource*.
+- A node *claims* a floating IP when Pacemaker starts or runs the followed resource on that node.
 - The arbiter *grants* the IP to one node, which becomes the *active node*.
 - A *failover request* is an operator's request to move an IP to a particular node.
 
@@ -18,11 +19,10 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Mapping
 from dataclasses import dataclass
-from enum import Enum
-from typing import Any, NamedTuple
+from typing import Any
 
 from eip_contract.fencing import read_fencing
-from eip_contract.service import ServiceStatus, read_service_status
+from eip_contract.service import ServiceStatus, keep_valid_name, read_service_status
 from eip_contract.validation import (
     INSTANCE_ID_PATTERN,
     IPV4_PATTERN,
@@ -32,23 +32,12 @@ from eip_contract.validation import (
     format_untrusted,
 )
 
-SCHEMA_VERSION = 4
+SCHEMA_VERSION = 5
 """The version of both the report and the state item. Raise it whenever either format changes."""
 
 DETAIL_TYPE = "Node Report"
 """The `detail-type` of an EventBridge event that carries a report."""
 
-CAUSES = (
-    "heartbeat",
-    "membership",
-    "resource",
-    "claim",
-    "release",
-    "health",
-    "operator",
-    "shutdown",
-)
-"""The events that make an agent send a report."""
 PACEMAKER_STATES = ("unknown", "online", "standby", "maintenance", "pending", "offline")
 """A node's states in Pacemaker. `unknown` means that the agent cannot read the state."""
 QUORUM_MODES = ("unknown", "two_node", "majority", "device")
@@ -70,7 +59,7 @@ MAX_DURATION_MS = 10 * 365 * 86_400_000
 """The longest duration that a report can contain: ten years."""
 MIN_REPORT_INTERVAL_MS, MAX_REPORT_INTERVAL_MS = 100, 300_000
 """The valid range of `NodeReport.next_report_within_ms`."""
-_OPTIONAL_LISTS = ("peers", "absent_peers", "unconfigured", "followed", "peers_without_aws")
+_OPTIONAL_LISTS = ("peers", "absent_peers", "externally_managed")
 """The lists that a report omits if they are empty."""
 
 
@@ -105,63 +94,6 @@ class SchemaVersionError(ReportRejected):
         )
 
 
-class ReasonCode(Enum):
-    """Why Pacemaker would not run a resource, or why the agent cannot predict whether it would.
-
-    A code gives the most likely cause of a negative or unknown `ResourceState.could_run` or
-    `ResourceState.next_node`. Programs act on the code and only display the accompanying message.
-    `RESOURCE_MISSING` and `RESOURCE_DISABLED` suppress alerts, so they are observed, not predicted.
-    """
-
-    # Cluster properties.
-    MAINTENANCE_MODE = "maintenance_mode"
-    STOP_ALL_RESOURCES = "stop_all_resources"
-
-    # The state of the reporting node.
-    NODE_STANDBY = "node_standby"
-    NODE_MAINTENANCE = "node_maintenance"
-    NODE_SHUTDOWN = "node_shutdown"
-    NODE_UNHEALTHY = "node_unhealthy"
-    AGENT_MISSING = "agent_missing"
-    """A start would fail, because the node lacks the resource agent of the IP or `IPaddr2`."""
-    INTERFACE_MISSING = "interface_missing"
-    """A start would fail, because the node lacks the interface of an `IPaddr2` resource."""
-
-    # The resource, a member of its group, or a resource that must run with it.
-    RESOURCE_MISSING = "resource_missing"
-    RESOURCE_DISABLED = "resource_disabled"
-    RESOURCE_BLOCKED = "resource_blocked"
-    RESOURCE_UNMANAGED = "resource_unmanaged"
-    RESOURCE_FAILED = "resource_failed"
-    """The fail count on this node has reached the migration threshold, or a probe has failed."""
-    START_RETRYING = "start_retrying"
-    """A start or promotion failed, and Pacemaker keeps trying it."""
-    NOT_PROMOTED = "not_promoted"
-
-    # Location constraints.
-    BANNED_BY_COMMAND = "banned_by_command"
-    """`crm_resource --move` or `--ban` has banned the resource or its group from this node."""
-    DEPENDENCY_BANNED_BY_COMMAND = "dependency_banned_by_command"
-    """The same commands have banned a resource that must run with this one."""
-    BANNED_BY_CONSTRAINT = "banned_by_constraint"
-    """A configured location constraint applies, which a forced failover does not remove."""
-
-    # The cluster that remains after the active node fails.
-    NO_QUORUM = "no_quorum"
-    NO_FENCING = "no_fencing"
-    LEFT_STOPPED = "left_stopped"
-    """The scheduler would leave the resource stopped, and none of the reasons above applies."""
-
-    # The agent cannot predict the result.
-    PROMOTION_UNKNOWN = "promotion_unknown"
-    QUORUM_UNKNOWN = "quorum_unknown"
-    FENCING_UNKNOWN = "fencing_unknown"
-    ACTIVE_NODE_UNKNOWN = "active_node_unknown"
-    NODE_NAME_UNSUPPORTED = "node_name_unsupported"
-    CLUSTER_TOO_LARGE = "cluster_too_large"
-    SCHEDULER_UNAVAILABLE = "scheduler_unavailable"
-
-
 @dataclass(frozen=True)
 class Suspect:
     """A node that the reporting node cannot reach via Corosync.
@@ -175,138 +107,49 @@ class Suspect:
     for_ms: int
 
 
-OUTAGE_GRACE_MS = 15_000
-"""How long an outage must last before it is alerted. A normal failover takes less time.
-
-The agent reports a fault as a `MissingService` only after this time, so the arbiter does not wait
-again. The next poll or report can take another 10 s, which keeps the alert within 30 s.
-"""
-
-
-class MissingService(NamedTuple):
-    """A resource that belongs on the same node as a floating IP, but is not running there.
-
-    Attributes:
-        resource: The resource's name, for display.
-        state: `stopped`, `unpromoted` or `failed` for a fault, and `disabled` or `unmanaged` if an
-            operator is responsible. With `unknown`, the agent cannot observe the service, and
-            `resource` is the IP's resource.
-    """
-
-    resource: str
-    state: str
-
-    @property
-    def is_fault(self) -> bool:
-        """Return True if the resource is supposed to be running."""
-        return self.state in ("stopped", "unpromoted", "failed")
-
-    @property
-    def is_unknown(self) -> bool:
-        """Return True if the service may or may not be running."""
-        return self.state == "unknown"
-
-
-class Duplicate(NamedTuple):
-    """A part of a floating IP's service that has stayed active on multiple nodes.
-
-    Attributes:
-        resource: The resource's name, for display. If there are several, the nearest to the IP.
-        nodes: The Pacemaker names of the nodes on which the resource is active.
-        is_blocked: Pacemaker neither stops nor recovers at least one part of the service.
-    """
-
-    resource: str
-    nodes: tuple[str, ...]
-    is_blocked: bool
-
-
 @dataclass(frozen=True)
 class ResourceState:
-    """The state of one Pacemaker resource on the reporting node.
-
-    `could_run` and `next_node` are predictions by Pacemaker's scheduler, and are None if the agent
-    could not get a prediction. The automatic failover rules ignore them. Readiness checks and
-    failover requests use them.
+    """The state of one followed resource on the reporting node.
 
     Attributes:
-        state: One of `RESOURCE_STATES`.
+        state: One of `RESOURCE_STATES`. A group is started if any of its members is, and a
+            promotable clone only if it is promoted.
         for_ms: How long the resource has been in this state, by the node's monotonic clock. The
             report has a duration instead of a timestamp, so that the clocks of two machines are
             never compared. The value can only delay a decision.
-        could_run: Whether Pacemaker would run the resource on this node if it had to fail over.
-        next_node: The node on which the resource would run if the active node failed, or "" if it
-            would not run anywhere. The node can be a Pacemaker Remote node. If no node has the IP,
-            the prediction assumes the failure of the node that runs the resource.
-        reason: A message that explains `reason_code`. The message is only for display.
-        claim: The `seq` of the first report about the current start operation. It is set while the
-            start waits for the arbiter, and while a failed start bans the resource from this node.
-        group: The Pacemaker group or clone that contains the resource. The value is "" unless the
-            agent also monitors another resource in the same group or clone.
-        reason_code: Why `could_run` or `next_node` is negative or unknown.
-        missing_service: A part of the service that is not running on this node although the IP's
-            resource is, or a disabled resource that keeps the IP's resource stopped. None if there
-            is no such resource. Unlike `service`, it shows a fault only after a grace period, so
-            the rules for an unhealthy node can act on it.
-        reason_subject: The name of the object that keeps the resource off this node, or "" if it is
-            unknown. It is a constraint for `BANNED_BY_CONSTRAINT`, and otherwise a resource.
-        starts_before_promotion: The resource follows a promoted instance, but no order makes its
-            start wait for the promotion. Operators are warned, and no decision uses it.
-        duplicate: A duplicate that has outlasted the agent's grace period, on any nodes of this
-            partition. No decision uses it.
-        lacks_merge_settings: The cluster has no fencing, and `eip-agent setup` would add settings
-            that keep the service running when partitions merge.
-        inherits_block: The name of a member of the resource's group that inherits
-            `multiple-active=block`, or "". It is only for display.
-        service: Where the IP's service is running now. None if the agent cannot observe that.
-        never_started: `state` is unknown, and the agent has no record that the resource has run
-            since the node booted.
+        group: A name that all followed resources of the same service share, because their IPs move
+            together. The value is "" if the service has only this IP.
+        service: Where the service is running now. None if the agent cannot observe that.
+        could_run: Whether Pacemaker's scheduler would run the service on this node if it were
+            banned from all other nodes, or None if that is unknown. This is a prediction, so no
+            rule that grants an IP uses it. It does not cover quorum and fencing after a failure.
+        failed_resource: A resource of the service for which Pacemaker has recorded a failure on
+            this node, or "". It is only for display.
+        is_missing: Pacemaker has no resource with this name.
+        is_presumed_stopped: `state` is unknown, but the resource is probably not running, because
+            the agent has not seen Pacemaker run since the node booted.
     """
 
     state: str
     for_ms: int
-    could_run: bool | None = None
-    next_node: str | None = None
-    reason: str = ""
-    claim: int | None = None
     group: str = ""
-    reason_code: ReasonCode | None = None
-    missing_service: MissingService | None = None
-    reason_subject: str = ""
-    starts_before_promotion: bool = False
-    duplicate: Duplicate | None = None
-    lacks_merge_settings: bool = False
-    inherits_block: str = ""
     service: ServiceStatus | None = None
-    never_started: bool = False
-
-    @property
-    def failed_resource(self) -> str:
-        """Return the untrusted name of the resource that has failed on this node, or ""."""
-        if self.missing_service and self.missing_service.state == "failed":
-            return self.missing_service.resource
-        return self.reason_subject if self.reason_code is ReasonCode.RESOURCE_FAILED else ""
+    could_run: bool | None = None
+    failed_resource: str = ""
+    is_missing: bool = False
+    is_presumed_stopped: bool = False
 
     def to_detail(self) -> dict[str, Any]:
         """Return the resource's JSON object for a report, without the fields that are not set."""
-        duplicate = self.duplicate
         detail = {
             "state": self.state,
             "for_ms": self.for_ms,
-            "could_run": self.could_run,
-            "next_node": self.next_node,
-            "reason_code": self.reason_code and self.reason_code.value,
-            "reason": self.reason or None,
-            "reason_subject": self.reason_subject or None,
-            "claim": self.claim,
             "group": self.group or None,
-            "missing_service": self.missing_service and self.missing_service._asdict(),
-            "starts_before_promotion": self.starts_before_promotion or None,
-            "duplicate": duplicate and {**duplicate._asdict(), "nodes": list(duplicate.nodes)},
-            "lacks_merge_settings": self.lacks_merge_settings or None,
-            "inherits_block": self.inherits_block or None,
             "service": self.service and self.service.to_detail(),
-            "never_started": self.never_started or None,
+            "could_run": self.could_run,
+            "failed_resource": self.failed_resource or None,
+            "is_missing": self.is_missing or None,
+            "is_presumed_stopped": self.is_presumed_stopped or None,
         }
         return {name: value for name, value in detail.items() if value is not None}
 
@@ -321,6 +164,7 @@ class PacemakerStatus:
         quorate: Whether the node's partition has quorum.
         quorum_mode: One of `QUORUM_MODES`.
         members: The Pacemaker names of the nodes in the partition.
+        age_ms: How long before the report the agent read this state and that of the resources.
     """
 
     state: str
@@ -328,6 +172,7 @@ class PacemakerStatus:
     quorate: bool
     quorum_mode: str
     members: tuple[str, ...]
+    age_ms: int = 0
 
 
 @dataclass(frozen=True)
@@ -362,10 +207,9 @@ class NodeReport:
         seq: The sequence number of the report within the incarnation, starting at 0.
         observed_at_ms: The node's time, in milliseconds since the epoch. No decision uses it.
         next_report_within_ms: The time within which the next report is due.
-        cause: Why the agent sent the report; one of `CAUSES`.
         pacemaker: The node's state in Pacemaker.
         suspects: The nodes that this node cannot reach.
-        resources: The state of each floating IP's resource on this node, by resource name.
+        resources: The state of each followed resource on this node, by resource name.
         pending_claims: The resources that are starting or running here, but whose IP has not been
             granted to this node as far as the agent knows.
         health_failures: The reasons why Pacemaker considers this node unhealthy, for display.
@@ -376,16 +220,11 @@ class NodeReport:
         peers: The IDs of the instances that have shared a Corosync membership with this node since
             its agent started.
         absent_peers: The `peers` that this node does not see in its current membership.
-        unconfigured: The IDs of the registered instances that are not in this node's Corosync node
-            list. It is empty if the agent cannot determine them.
         corosync_cluster: The cluster's name in Corosync, or "" if it is unknown.
-        is_uninstalled: The node has stopped using the arbiter: the agent is shutting down, and has
-            just confirmed that Pacemaker has no `ocf:eip-arbiter:eip` resource.
         externally_managed: The resources whose IP is moved by another resource agent, such as
             `awseip`.
-        peers_without_aws: The names of the other members whose agents have announced in Pacemaker
-            that their reports do not reach the arbiter.
-        fencing: One of `FENCING_STATES` for each node that is unclean or was just fenced, by name.
+        fencing: One of `FENCING_STATES` for each node that is unclean or offline, by name. It is
+            empty if fencing is disabled.
     """
 
     cluster_id: str
@@ -397,7 +236,6 @@ class NodeReport:
     seq: int
     observed_at_ms: int
     next_report_within_ms: int
-    cause: str
     pacemaker: PacemakerStatus
     suspects: tuple[Suspect, ...] = ()
     resources: Mapping[str, ResourceState] = dataclasses.field(default_factory=dict)
@@ -407,11 +245,8 @@ class NodeReport:
     request: RequestProgress | None = None
     peers: tuple[str, ...] = ()
     corosync_cluster: str = ""
-    is_uninstalled: bool = False
     externally_managed: tuple[str, ...] = ()
     absent_peers: tuple[str, ...] = ()
-    unconfigured: tuple[str, ...] = ()
-    peers_without_aws: tuple[str, ...] = ()
     fencing: Mapping[str, str] = dataclasses.field(default_factory=dict)
 
     @property
@@ -425,15 +260,12 @@ class NodeReport:
 
     def to_detail(self) -> dict[str, Any]:
         """Return the report as a JSON object, for use as the `detail` of an EventBridge event."""
-        # These properties are omitted if they are empty or false.
+        # These properties are omitted if they are empty.
         optional = {
             "peers": list(self.peers),
             "absent_peers": list(self.absent_peers),
-            "unconfigured": list(self.unconfigured),
-            "peers_without_aws": list(self.peers_without_aws),
             "fencing": dict(self.fencing),
-            "followed": list(self.externally_managed),
-            "left": self.is_uninstalled,
+            "externally_managed": list(self.externally_managed),
             "corosync_cluster": self.corosync_cluster,
         }
         return {
@@ -447,7 +279,6 @@ class NodeReport:
             "seq": self.seq,
             "observed_at_ms": self.observed_at_ms,
             "next_report_within_ms": self.next_report_within_ms,
-            "cause": self.cause,
             "pacemaker": {
                 **dataclasses.asdict(self.pacemaker),
                 "members": list(self.pacemaker.members),
@@ -476,9 +307,7 @@ def parse_report(detail: Any) -> NodeReport:
         raise SchemaVersionError("the report", version)
     # Supply the defaults of the optional properties. An explicit null overrides the default, and is
     # then rejected as invalid.
-    reader = FieldReader(
-        {**{name: [] for name in _OPTIONAL_LISTS}, "left": False, "fencing": {}, **detail}
-    )
+    reader = FieldReader({**{name: [] for name in _OPTIONAL_LISTS}, "fencing": {}, **detail})
     has_corosync_cluster = reader.has("corosync_cluster")
     report = NodeReport(
         cluster_id=reader.read_string("cluster_id"),
@@ -492,7 +321,6 @@ def parse_report(detail: Any) -> NodeReport:
         next_report_within_ms=reader.read_integer(
             "next_report_within_ms", MIN_REPORT_INTERVAL_MS, MAX_REPORT_INTERVAL_MS
         ),
-        cause=reader.read_choice("cause", CAUSES),
         pacemaker=_read_pacemaker(reader.read_object("pacemaker", MAX_PROPERTIES)),
         suspects=_read_suspects(reader.read_list("suspects", MAX_NODES)),
         resources=_read_resources(reader),
@@ -502,12 +330,9 @@ def parse_report(detail: Any) -> NodeReport:
         request=_read_request(reader) if reader.has("request") else None,
         peers=reader.read_strings("peers", INSTANCE_ID_PATTERN, MAX_NODES),
         absent_peers=reader.read_strings("absent_peers", INSTANCE_ID_PATTERN, MAX_NODES),
-        unconfigured=reader.read_strings("unconfigured", INSTANCE_ID_PATTERN, MAX_NODES),
         corosync_cluster=reader.read_string("corosync_cluster") if has_corosync_cluster else "",
-        peers_without_aws=reader.read_strings("peers_without_aws", NAME_PATTERN, MAX_NODES),
         fencing=read_fencing(reader.read_object("fencing", MAX_NODES)),
-        is_uninstalled=reader.read_boolean("left"),
-        externally_managed=reader.read_strings("followed", NAME_PATTERN, MAX_RESOURCES),
+        externally_managed=reader.read_strings("externally_managed", NAME_PATTERN, MAX_RESOURCES),
     )
     for resource in report.pending_claims:
         if resource not in report.resources:
@@ -525,6 +350,7 @@ def _read_pacemaker(pacemaker: FieldReader) -> PacemakerStatus:
         quorate=pacemaker.read_boolean("quorate"),
         quorum_mode=pacemaker.read_choice("quorum_mode", QUORUM_MODES),
         members=pacemaker.read_strings("members", NAME_PATTERN, MAX_NODES),
+        age_ms=pacemaker.read_integer("age_ms", high=MAX_DURATION_MS),
     )
 
 
@@ -553,54 +379,18 @@ def _read_resources(report: FieldReader) -> dict[str, ResourceState]:
 
 def _read_resource(resource: FieldReader) -> ResourceState:
     """Read one entry of the report's `resources` object."""
-    codes = {code.value: code for code in ReasonCode}
-    code = resource.read_choice("reason_code", tuple(codes)) if resource.has("reason_code") else ""
-    # `next_node` is null if it is unknown, and "" if no node would run the resource.
-    next_node = resource.values.get("next_node")
-    has_subject = resource.has("reason_subject")
-    subject = resource.read_display_name("reason_subject") if has_subject else ""
     return ResourceState(
         state=resource.read_choice("state", RESOURCE_STATES),
         for_ms=resource.read_integer("for_ms", high=MAX_DURATION_MS),
-        could_run=resource.read_boolean("could_run") if resource.has("could_run") else None,
-        next_node=next_node if next_node in (None, "") else resource.read_string("next_node"),
-        reason=resource.read_string("reason", TEXT_PATTERN) if resource.has("reason") else "",
-        claim=resource.read_integer("claim") if resource.has("claim") else None,
         group=resource.read_string("group") if resource.has("group") else "",
-        reason_code=codes.get(code),
-        missing_service=_read_service(resource) if resource.has("missing_service") else None,
-        reason_subject=subject,
         service=read_service_status(resource) if resource.has("service") else None,
-        never_started=resource.has("never_started") and resource.read_boolean("never_started"),
-        starts_before_promotion=(
-            resource.has("starts_before_promotion")
-            and resource.read_boolean("starts_before_promotion")
-        ),
-        duplicate=_read_duplicate(resource) if resource.has("duplicate") else None,
-        lacks_merge_settings=(
-            resource.has("lacks_merge_settings") and resource.read_boolean("lacks_merge_settings")
-        ),
-        inherits_block=(
-            resource.read_display_name("inherits_block") if resource.has("inherits_block") else ""
+        could_run=resource.read_boolean("could_run") if resource.has("could_run") else None,
+        failed_resource=keep_valid_name(resource.values.get("failed_resource")),
+        is_missing=resource.has("is_missing") and resource.read_boolean("is_missing"),
+        is_presumed_stopped=(
+            resource.has("is_presumed_stopped") and resource.read_boolean("is_presumed_stopped")
         ),
     )
-
-
-def _read_duplicate(resource: FieldReader) -> Duplicate:
-    """Read a resource's `duplicate` object."""
-    entry = resource.read_object("duplicate", MAX_PROPERTIES)
-    nodes = entry.read_list("nodes", MAX_NODES)
-    return Duplicate(
-        resource=entry.read_display_name("resource"),
-        nodes=tuple(nodes.read_display_name(index) for index in nodes.values),
-        is_blocked=entry.read_boolean("is_blocked"),
-    )
-
-
-def _read_service(resource: FieldReader) -> MissingService:
-    """Read a resource's `missing_service` object."""
-    entry = resource.read_object("missing_service", MAX_PROPERTIES)
-    return MissingService(entry.read_display_name("resource"), entry.read_string("state"))
 
 
 def _read_health_failures(health: FieldReader) -> tuple[str, ...]:

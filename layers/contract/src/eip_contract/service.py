@@ -1,10 +1,11 @@
 """The part of a node report that shows where the service of a floating IP is running.
 
-The *service* consists of the IP's resource and all resources that Pacemaker keeps on the same node.
-Every node sees the resources of its whole partition, so a node also reports on its peers.
+The *service* consists of the followed resource and all resources that Pacemaker keeps on the same
+node. Every node sees the resources of its whole partition, so a node also reports on its peers.
 
-These observations have no grace period. They determine the status and the alerts, and no failover
-rule uses them. The parser therefore drops invalid values instead of rejecting the report.
+These observations have no grace period. They determine the status and the alerts, and two rules use
+them: R062 and R064. The parser drops invalid values instead of rejecting the report, which would
+make a healthy node appear to be dead.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from typing import Any, NamedTuple
 from eip_contract.validation import NAME_PATTERN, SUBJECT_PATTERN, FieldReader
 
 RUNNING, DISABLED, UNMANAGED, UNKNOWN = "running", "disabled", "unmanaged", "unknown"
-INTERRUPTED_STATES = ("stopped", "failed", "starting", "stopping", "demoting", "unpromoted")
+INTERRUPTED_STATES = ("stopped", "failed", "starting", "stopping", "unpromoted")
 """The states in which a resource is supposed to serve clients, but does not."""
 SERVICE_STATES = (RUNNING, *INTERRUPTED_STATES, DISABLED, UNMANAGED, UNKNOWN)
 """The values of `ServiceInstance.state`."""
@@ -45,17 +46,20 @@ class ServiceStatus:
     """A service as Pacemaker shows it on the reporting node.
 
     Attributes:
-        instances: One entry for each member of the partition on which the IP's resource is active.
-            On all other members, the service is stopped.
+        instances: One entry for each member of the partition on which the followed resource is
+            active, or has not been probed yet. On all other members, the service is stopped.
+        active_on: The members on which the followed resource is starting or started, and that
+            would therefore claim the IP. A promotable clone counts only after its promotion.
         resources: The names of the service's resources, nearest to the IP first. Only a node that
-            runs the IP's resource lists them, which keeps the stored state small.
+            runs the followed resource lists them, which keeps the stored state small.
         interrupted_for_ms: How long the service has been interrupted on all members, or 0.
         is_recovering: The service is interrupted, and Pacemaker is starting or stopping resources.
-        is_disabled: An operator has stopped the IP's resource, or a resource that it depends on.
+        is_disabled: An operator has stopped the followed resource or one that it depends on.
             While Pacemaker is not running, a node still reports this field if it was last true.
     """
 
     instances: tuple[ServiceInstance, ...] = ()
+    active_on: tuple[str, ...] = ()
     resources: tuple[str, ...] = ()
     interrupted_for_ms: int = 0
     is_recovering: bool = False
@@ -66,15 +70,18 @@ class ServiceStatus:
         """Return the instances that are running, or that are not known to have a fault."""
         return tuple(each for each in self.instances if each.state not in INTERRUPTED_STATES)
 
-    def get_instance(self, node: str, ip_resource: str) -> ServiceInstance:
+    def get_instance(self, node: str, followed_resource: str) -> ServiceInstance:
         """Return the state of the service on a member of the partition."""
-        stopped = ServiceInstance(node, DISABLED if self.is_disabled else "stopped", ip_resource)
+        stopped = ServiceInstance(
+            node, DISABLED if self.is_disabled else "stopped", followed_resource
+        )
         return next((each for each in self.instances if each.node == node), stopped)
 
     def to_detail(self) -> dict[str, Any]:
         """Return the JSON object for a report."""
         return {
             "instances": [each._asdict() for each in self.instances],
+            "active_on": list(self.active_on),
             "resources": list(self.resources),
             "interrupted_for_ms": self.interrupted_for_ms,
             "is_recovering": self.is_recovering,
@@ -88,6 +95,7 @@ def read_service_status(resource: FieldReader) -> ServiceStatus:
     entries = service.read_list("instances", MAX_SERVICE_ENTRIES)
     instances = [entries.read_object(index, _MAX_PROPERTIES).values for index in entries.values]
     names = service.read_list("resources", MAX_SERVICE_ENTRIES).values.values()
+    nodes = service.read_list("active_on", MAX_SERVICE_ENTRIES).values.values()
     return ServiceStatus(
         instances=tuple(
             ServiceInstance(
@@ -98,6 +106,7 @@ def read_service_status(resource: FieldReader) -> ServiceStatus:
             for each in instances
             if NAME_PATTERN.match(keep_valid_name(each.get("node")))
         ),
+        active_on=tuple(node for node in nodes if NAME_PATTERN.match(keep_valid_name(node))),
         resources=tuple(filter(keep_valid_name, names)),
         interrupted_for_ms=service.read_integer("interrupted_for_ms"),
         is_recovering=service.read_boolean("is_recovering"),

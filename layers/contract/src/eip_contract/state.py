@@ -7,7 +7,7 @@ short so that the item of a two-node cluster stays below 1 KB, which is one writ
 
 Terms:
 
-- A node *claims* a floating IP when Pacemaker starts or runs the IP's resource on that node.
+- A node *claims* a floating IP when Pacemaker starts or runs the followed resource on that node.
 - The arbiter *grants* the IP to one node, the *holder*. Each grant increments the IP's *term*.
 - A node's reports are ordered by `(incarnation, seq)`. The *incarnation* increases whenever the
   agent restarts, and `seq` counts the reports within one incarnation.
@@ -21,9 +21,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
-from eip_contract import reply
-from eip_contract.reply import Reply
-from eip_contract.report import SCHEMA_VERSION, ReasonCode, SchemaVersionError
+from eip_contract.report import SCHEMA_VERSION, SchemaVersionError
 from eip_contract.validation import MAX_COUNTER
 
 STATE_SORT_KEY = "state"
@@ -65,11 +63,6 @@ SEQ = "s"
 DELAY = "l"
 """How long the report took to reach the arbiter, in milliseconds."""
 NODE_NAME = "n"
-EXTERNALLY_MANAGED, PACEMAKER_STATE, REASON_CODES = "fo", "p", "rc"
-RESOURCE_DETAILS = "c"
-"""By resource, a list of the optional fields of `ResourceState`, starting with `could_run`."""
-_SETUP_CODES = {ReasonCode.RESOURCE_MISSING.value, ReasonCode.MAINTENANCE_MODE.value}
-"""The reason codes that a node reports before and during `eip-agent setup`."""
 
 # Keys of an entry in `ADDRESSES`, which has the floating IP of each resource. See `AddressStatus`.
 ALLOCATION = "al"
@@ -80,10 +73,9 @@ IP = "pub"
 PRIVATE_IP_INDEX = "i"
 KIND = "kd"
 """The kind of floating IP. Absent for an Elastic IP."""
-TARGET_STOPPED = "ts"
 REQUEST = "o"
-REPLIES = "an"
-"""The fields of each `Reply` as a list, by instance ID. Absent if there are no replies."""
+CLAIMANT = "cl"
+"""The ID of an instance that claims the IP in a split-brain. Absent if there is none."""
 
 # Keys of the failover request in `REQUEST`.
 REQUEST_ID = "id"
@@ -119,9 +111,8 @@ class AddressStatus:
         private_ip_index: Which of the holder's private IPs the Elastic IP is associated with, where
             0 is the primary IP. It is `NO_PRIVATE_IP` for an overlay IP.
         allocation_id: The Elastic IP's allocation ID, or an ID for an overlay IP's routes.
-        replies: The arbiter's replies to the nodes that claim the IP, by instance ID.
-        target_stopped: The move is unfinished, and its target was last known not to run the
-            resource.
+        is_contested: Another node claims the IP while the holder still reports being active. The
+            holder must then keep reporting at the fast interval to show that it is alive.
     """
 
     resource: str
@@ -135,16 +126,7 @@ class AddressStatus:
     request_force: bool = False
     private_ip_index: int = 0
     allocation_id: str = ""
-    replies: Mapping[str, Reply] = field(default_factory=dict)
-    target_stopped: bool = False
-
-    @property
-    def is_contested(self) -> bool:
-        """Return True if another node claims the IP while the holder still reports being active.
-
-        In that case, the holder must keep reporting at the fast interval to show that it is alive.
-        """
-        return any(node_reply.is_split_brain for node_reply in self.replies.values())
+    is_contested: bool = False
 
     @property
     def elastic_ip(self) -> str:
@@ -173,8 +155,6 @@ class NodeStatus(NamedTuple):
             "" if no entry is at risk.
         tag_errors: A message that lists the instance's invalid tags, if any.
         source_dest_check_off: EC2's source/destination check is off, as an overlay IP requires.
-        predates_setup: The report shows another resource agent, no resource or maintenance mode,
-            or it has no failover prediction yet.
         primary_private_ip: The primary private IP, or "" if it is the first of `private_ips`.
         missing_private_ips: The entries of `private_ips` that are not assigned to the interface.
     """
@@ -188,7 +168,6 @@ class NodeStatus(NamedTuple):
     endangered_ip: str = ""
     tag_errors: str = ""
     source_dest_check_off: bool = False
-    predates_setup: bool = False
     primary_private_ip: str = ""
     missing_private_ips: tuple[str, ...] = ()
 
@@ -235,30 +214,6 @@ class ClusterStatus:
     def node(self, instance_id: str | None) -> NodeStatus:
         """Return the node with this instance ID, or an empty record if there is none."""
         return self.nodes.get(instance_id or "", UNKNOWN_NODE)
-
-    def get_reply(self, instance_id: str, resource: str, claim: tuple[int, int]) -> Reply | None:
-        """Return the arbiter's reply to a claim, or None if the arbiter has not seen the claim yet.
-
-        A reply to an earlier claim does not count, even if the arbiter accepted that claim.
-
-        Args:
-            instance_id: The instance that claims the IP.
-            resource: The name of the IP's Pacemaker resource. For an unknown name, return None.
-            claim: The `(incarnation, seq)` of the first report that contained the claim.
-        """
-        address = self.addresses.get(resource)
-        last_report = self.node(instance_id).last_report
-        if address is None or last_report is None or last_report < claim:
-            return None
-        is_holder = address.holder == instance_id
-        if is_holder and address.phase == SETTLED:
-            return Reply(reply.ASSOCIATED)
-        stored = address.replies.get(instance_id)
-        # Use the stored reply if it is for this claim. Ignore a stored acceptance if the node is no
-        # longer the holder.
-        if stored and stored.is_for_claim(claim) and (is_holder or stored.verdict != reply.ACCEPT):
-            return stored
-        return Reply(reply.MOVING if is_holder else reply.UNDECIDED)
 
     def interface_problem(self, instance_id: str, resource: str) -> str:
         """Return why the instance's network interface cannot accept the resource's floating IP.
@@ -377,7 +332,6 @@ def read_plain_status(item: Mapping[str, Any]) -> ClusterStatus:
             name=_require_str(record[NODE_NAME]),
             last_report=_read_report_number(record),
             is_late=record.get(DELAY, 0) > MAX_DELAY_MS,
-            predates_setup=_predates_setup(record),
         )
     tombstones = item.get(TOMBSTONES, {})
     return ClusterStatus(
@@ -404,29 +358,7 @@ def _read_address(resource: str, record: Mapping[str, Any]) -> AddressStatus:
         request_force=bool(request.get(REQUEST_FORCE, False)),
         private_ip_index=_require_int(record.get(PRIVATE_IP_INDEX, 0)),
         allocation_id=_require_str(record.get(ALLOCATION, "")),
-        target_stopped=bool(record.get(TARGET_STOPPED, False)),
-        replies={node: _read_reply(*values) for node, values in record.get(REPLIES, {}).items()},
-    )
-
-
-def _read_reply(reason: Any, *numbers: Any) -> Reply:
-    """Parse an entry of `REPLIES`, which lists the fields of `Reply`."""
-    if reason not in reply.REASONS:
-        raise ValueError(f"{reason!a:.40} is not a reason for a reply")
-    return Reply(reason, *map(_require_int, numbers))
-
-
-def _predates_setup(report: Mapping[str, Any]) -> bool:
-    """Return `NodeStatus.predates_setup` for a report's record."""
-    state, codes = report.get(PACEMAKER_STATE), report.get(REASON_CODES, {}).values()
-    details = report.get(RESOURCE_DETAILS, {}).values()
-    # An agent withdraws a prediction that setup has made obsolete, before it has a new prediction.
-    has_prediction = codes or any(fields and fields[0] is not None for fields in details)
-    return (
-        bool(report.get(EXTERNALLY_MANAGED))
-        or state == "maintenance"
-        or (state == "online" and not has_prediction)
-        or not _SETUP_CODES.isdisjoint(codes)
+        is_contested=bool(record.get(CLAIMANT)),
     )
 
 

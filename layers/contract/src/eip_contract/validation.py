@@ -17,9 +17,6 @@ NAME_PATTERN = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,63}\Z", re.ASCII)
 SUBJECT_PATTERN = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._@-]{0,119}\Z", re.ASCII)
 """A resource, constraint or systemd unit. It is safe as an unquoted argument of a shell command."""
 
-INVALID_NAME = "(invalid name)"
-"""Replaces a name that is unsafe to display. It is not a name itself, so no command includes it."""
-
 INSTANCE_ID_PATTERN = re.compile(r"i-(?:[0-9a-f]{8}|[0-9a-f]{17})\Z", re.ASCII)
 """An EC2 instance ID, in the short or the long format."""
 
@@ -79,17 +76,6 @@ class FieldReader:
         self.add_error(key, f"{format_untrusted(value)} does not match {pattern.pattern}")
         return ""
 
-    def read_display_name(self, key: str) -> str:
-        """Return a name that no failover depends on, or `INVALID_NAME` for any other string.
-
-        Pacemaker allows more characters than `SUBJECT_PATTERN` does. Rejecting the report for such
-        a name would make a healthy node appear to be dead.
-        """
-        value = self.values.get(key)
-        if isinstance(value, str) and value:
-            return to_display_name(value)
-        return self.read_string(key, SUBJECT_PATTERN)
-
     def read_choice(self, key: str, choices: tuple[str, ...]) -> str:
         """Return a string that is in `choices`, or record an error and return the first choice."""
         value = self.values.get(key)
@@ -140,11 +126,6 @@ class FieldReader:
         """Return the strings in a list, and record an error for each one that fails the pattern."""
         entries = self.read_list(key, max_entries)
         return tuple(entries.read_string(index, pattern) for index in entries.values)
-
-
-def to_display_name(name: str) -> str:
-    """Return the name if it is empty or safe to display without quotes, or else `INVALID_NAME`."""
-    return name if not name or SUBJECT_PATTERN.match(name) else INVALID_NAME
 
 
 def format_untrusted(value: Any) -> str:

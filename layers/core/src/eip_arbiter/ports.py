@@ -113,6 +113,9 @@ class Store(Protocol):
     ) -> Committed | StaleReport | Unregistered:
         """Store a report if it is newer than the node's stored report.
 
+        A report can continue the node's challenge more than `liveness.MAX_REPORT_GAP_MS` after the
+        previous report. The same write must then store the result of `liveness.record_gap`.
+
         Args:
             report: The node's report.
             received_at_ms: When the function received the report, in milliseconds since the epoch.

@@ -11,9 +11,9 @@ from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
 from typing import Any
 
-BREAK_GLASS_ADVICE = (
-    "If this error persists and the service is down, confirm that the active node is powered off. "
-    "Then run on a standby node: sudo eip-agent break-glass"
+MANUAL_MOVE_ADVICE = (
+    "If this error persists and the service is down, move the floating IP manually. "
+    "See 'Arbiter unreachable' in EIP Arbiter's file docs/runbook.md"
 )
 """What an operator can do while the arbiter cannot use DynamoDB."""
 

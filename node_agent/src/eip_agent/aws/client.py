@@ -26,7 +26,6 @@ from typing import Any, Protocol
 
 from eip_contract.validation import parse_json_object
 
-from eip_agent.aws.errors import ErrorCode, classify_aws_error, classify_function_error
 from eip_agent.aws.http import (
     UNREACHABLE_KINDS,
     AwsError,
@@ -35,31 +34,34 @@ from eip_agent.aws.http import (
     HttpConnection,
 )
 from eip_agent.config import Settings
-from eip_agent.system import REAL_SYSTEM, System
-from eip_agent.timing import CONNECT_TIMEOUT_SECONDS, READ_TIMEOUT_SECONDS
+
+# The sum of these timeouts must be well below the report interval, so that a call that hangs does
+# not delay the next regular report.
+CONNECT_TIMEOUT_SECONDS = 0.5
+READ_TIMEOUT_SECONDS = 1.5
 
 FUNCTION_TIMEOUT_SECONDS = 9
 """The Lambda timeout of the arbiter's function, which responds only after EC2 has moved the IP."""
+_THROTTLING_ERRORS = (
+    "ThrottlingException",
+    "LimitExceededException",
+    "RequestLimitExceeded",
+    "ProvisionedThroughputExceededException",
+)
+"""The errors with which EventBridge and DynamoDB throttle a request, with HTTP status 400."""
 
 
 class AwsClock:
     """The time on AWS, derived from the `Date` headers of responses.
 
-    The node's clock may be wrong, and the agent needs the correct time for two reasons. AWS rejects
-    a signature whose timestamp is too far off, and an operator's failover request expires according
-    to AWS's clock. Until the first response, the node's clock is used.
+    The node's clock may be wrong, and AWS rejects a signature whose timestamp is too far off. Until
+    the first response, the node's clock is used.
     """
 
-    def __init__(self, system: System = REAL_SYSTEM) -> None:
-        self._system = system
+    def __init__(self) -> None:
         # AWS's time minus the monotonic clock, or None before the first response. The monotonic
         # clock is used so that setting the node's clock has no effect.
         self._offset_seconds: float | None = None
-
-    @property
-    def is_synchronized(self) -> bool:
-        """Return True if the clock has been set from a response."""
-        return self._offset_seconds is not None
 
     def synchronize(self, date: str) -> None:
         """Set the clock from an HTTP `Date` header. Ignore a missing or invalid date."""
@@ -67,13 +69,13 @@ class AwsClock:
             aws_time = parsedate_to_datetime(date).timestamp()
         except (TypeError, ValueError, IndexError, OverflowError, OSError):
             return
-        self._offset_seconds = aws_time - self._system.monotonic()
+        self._offset_seconds = aws_time - time.monotonic()
 
     def now_ms(self) -> int:
         """Return the milliseconds since the epoch, accurate to about one second."""
         if self._offset_seconds is None:
-            return int(self._system.time() * 1000)
-        return int((self._offset_seconds + self._system.monotonic()) * 1000)
+            return int(time.time() * 1000)
+        return int((self._offset_seconds + time.monotonic()) * 1000)
 
 
 @dataclass(frozen=True)
@@ -213,10 +215,10 @@ class ServiceClient:
         except ValueError as error:
             if status == HTTPStatus.OK:
                 message = f"the response cannot be read: {error}"
-                raise AwsError("http", message, ErrorCode.UNEXPECTED_RESPONSE) from error
+                raise AwsError("http", message) from error
             response = {}  # The HTTP status alone is enough to report the error.
         if status != HTTPStatus.OK:
-            raise _build_error(self._service, status, response)
+            raise _build_error(status, response)
         return response
 
     def _get_connection(self, endpoint: Endpoint) -> HttpConnection:
@@ -291,20 +293,18 @@ def _derive_signing_key(secret_key: str, credential_scope: str) -> bytes:
     return key
 
 
-def _build_error(service: str, status: int, response: Mapping[str, Any]) -> AwsError:
+def _build_error(status: int, response: Mapping[str, Any]) -> AwsError:
     """Convert an error response to an `AwsError`. `response` is empty if it was not JSON."""
     # The type may have a namespace, as in "com.amazon.coral.service#ThrottlingException".
     error_type = str(response.get("__type", "")).rpartition("#")[2]
     message = str(response.get("message") or response.get("Message") or "")
-    classify = classify_function_error if service == "lambda" else classify_aws_error
-    code = classify(status, error_type, message)
-    if code is ErrorCode.THROTTLED:
+    if status == HTTPStatus.TOO_MANY_REQUESTS or error_type in _THROTTLING_ERRORS:
         kind = "throttled"
     else:
         # "http" means that the server failed, and "refused" that it rejected the request.
         kind = "http" if status >= HTTPStatus.INTERNAL_SERVER_ERROR else "refused"
     label = error_type or f"HTTP {status}"
-    return AwsError(kind, f"{label} {message}".strip(), code)
+    return AwsError(kind, f"{label} {message}".strip(), error_type)
 
 
 def read_environment_credentials() -> Credentials | None:

@@ -34,14 +34,8 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlsplit
 
-from eip_agent.aws.errors import (
-    ErrorCode,
-    classify_connect_error,
-    classify_proxy_status,
-    classify_tls_error,
-)
+from eip_agent.aws.http_head import HttpHeadReader
 from eip_agent.config import Settings
-from eip_agent.system import HttpHeadReader
 
 DEFAULT_DOMAIN = "amazonaws.com"
 _PARTITION_DOMAINS = {
@@ -83,12 +77,13 @@ class AwsError(Exception):
             "refused": AWS rejected the request, usually with HTTP 4xx.
             "http": The response was an HTTP 5xx, an error from IMDS, or unreadable.
             "credentials": The node has no credentials to sign the request with.
-        code: The most specific known cause. It defaults to the code with the same name as `kind`.
+        code: The error type in the response, such as "ThrottlingException", or "". If the arbiter
+            rejects a report, this is its reason, such as "duplicate".
     """
 
-    def __init__(self, kind: str, message: str, code: ErrorCode | None = None) -> None:
+    def __init__(self, kind: str, message: str, code: str = "") -> None:
         super().__init__(f"{kind}: {message}")
-        self.kind, self.code = kind, code or ErrorCode(kind)
+        self.kind, self.code = kind, code
 
 
 @dataclass(frozen=True)
@@ -381,28 +376,21 @@ class HttpConnection:
         return response
 
     def _connect(self) -> None:
-        """Open the connection, and convert any failure to an `AwsError` with a specific code."""
+        """Open the connection, and convert any failure to an `AwsError`."""
         host = f"{self.host} through the proxy" if self._proxy.hostname else self.host
-        # With a proxy, any DNS or TCP failure concerns the proxy, because the agent contacts no
-        # other host. Without a proxy, None selects the usual code for each failure.
-        proxy_code = ErrorCode.PROXY_UNREACHABLE if self._proxy.hostname else None
         try:
             self._connection.sock = self._open()
             self.peer = str(self._connection.sock.getpeername()[0])
         except socket.gaierror as error:
-            raise AwsError("dns", f"{host}: {error.strerror}", proxy_code) from error
+            raise AwsError("dns", f"{host}: {error.strerror}") from error
         except socket.timeout as error:
             message = f"{host} did not accept the connection within {self._connect_seconds:g} s"
-            raise AwsError("connect", message, proxy_code) from error
+            raise AwsError("connect", message) from error
         except ssl.SSLError as error:
             self._connection.close()
-            code = classify_tls_error(error)
-            raise AwsError("tls", f"{self.host}: {_describe_error(error)}", code) from error
-        except _TunnelError as error:
-            raise AwsError("connect", f"{host}: {error}", error.code) from error
+            raise AwsError("tls", f"{self.host}: {_describe_error(error)}") from error
         except OSError as error:
-            code = proxy_code or classify_connect_error(error)
-            raise AwsError("connect", f"{host}: {_describe_error(error)}", code) from error
+            raise AwsError("connect", f"{host}: {_describe_error(error)}") from error
 
     def _open(self) -> socket.socket:
         """Resolve the server or proxy, and connect to the first of its addresses that works.
@@ -448,17 +436,9 @@ class HttpConnection:
         status = reader.read_status()
         # Only a 2xx status opens the tunnel. None means that the response is not HTTP.
         if status is None or not http.HTTPStatus.OK <= status < http.HTTPStatus.MULTIPLE_CHOICES:
-            raise _TunnelError(status, reader.read_line())
+            raise OSError(f"the proxy refused the tunnel: {reader.read_line()[:80]!a}")
         reader.skip_head()  # Discard the proxy's status line and headers.
         sock.settimeout(self._connect_seconds)  # Restore the timeout, which the reader changed.
-
-
-class _TunnelError(OSError):
-    """A proxy's refusal to open a tunnel. `status` is None if the response was not HTTP."""
-
-    def __init__(self, status: int | None, status_line: str) -> None:
-        super().__init__(f"the proxy refused the tunnel: {status_line[:80]!a}")
-        self.code = classify_proxy_status(status)
 
 
 class _BoundedStream(io.RawIOBase):

@@ -1,18 +1,18 @@
-"""The agent's interface to Pacemaker and Corosync. Each layer imports only the layers below it.
+"""Everything that knows Pacemaker and Corosync.
 
-Wiring:
-    tasks: Combines the other modules into the daemon's tasks. Start reading here.
+    manager: Implements `eip_agent.cluster.ClusterManager` with the modules below.
+    cib: The configuration: which resources make up a service.
+    crm_mon: The status: where each resource runs.
+    services: Combines both into the `Cluster` that the agent uses.
+    constraints: The agent's own location constraints.
+    scheduler: Asks whether a service would run on a node.
+    corosync: The links and the quorum mode.
+    commands: Runs Pacemaker's commands.
+    checks: The part of `eip-agent doctor` that knows Pacemaker. The daemon does not import it.
+    setup: The command `eip-agent setup`, which the daemon does not import.
 
-Observing, acting and predicting, which are independent of each other:
-    cluster_monitor, probe_check: Observe the membership, the resources and Corosync's links.
-    service_monitor: Observes whether the service runs on the node that has its floating IP.
-    actions/: Changes the CIB.
-    forecast/: Predicts what Pacemaker would do after a failure.
-
-Interpreting the configuration and the status:
-    service_graph, reasons: The resources of a service, and why a resource does not run.
-    promotion_order, multiple_active: The settings that a floating IP's resource needs.
-
-Reading:
-    crm_mon, cib, constraints, corosync: Query the cluster's tools, and parse their output.
+Terms:
+    CIB: Pacemaker's cluster information base, which holds the configuration and the status.
+    part: A primitive or a bundle that belongs to a service.
+    top-level resource: The outermost group or clone around a part, or else the part itself.
 """

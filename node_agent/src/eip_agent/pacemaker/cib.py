@@ -1,336 +1,257 @@
-"""Runs Pacemaker's tools on a private copy of the CIB (the cluster's configuration and status).
+"""Determines from the CIB which resources make up a service. This module runs no commands.
 
-`Cib` queries a copy with Pacemaker's own tools, so that Pacemaker resolves rules, templates,
-defaults, multiple attribute sets and legacy names. The live cluster is never modified.
+The *service* of a followed resource consists of its group, everything that is colocated with it at
+INFINITY (in either direction, also indirectly), and the promoted instances that these resources
+follow. For a promoted instance, any positive score counts, because an IP is useless without the
+database behind it.
 
-All queries raise `CommandError` if a tool fails, and `OSError` if a file is inaccessible.
+`crm_resource --stack` is not used, because it follows each chain in only one direction.
 """
 
 from __future__ import annotations
 
-import copy
-import os
+import itertools
 import re
 import xml.etree.ElementTree as ET
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from functools import cached_property
+from typing import NamedTuple
 
-from eip_agent.config import Settings
-from eip_agent.pacemaker.crm_mon import REMOTE_AGENT, get_base_name, get_cluster_options
-from eip_agent.system import QUERY_TIMEOUT_SECONDS, CommandError, CommandResult, check_command
-
-_MAX_TRANSITIONS = 4
-"""A failover can take several transitions, for example to start, promote and start dependents."""
-_NO_STATE_CHANGE = re.compile(r"_(cancel_[0-9]+|delete_0|monitor_[1-9][0-9]*)$")
-"""Matches the keys of actions that change no resource's state.
-
-`crm_simulate` does not record a cancellation or a deletion, so it can repeat these actions forever.
-"""
-
-# The scheduler's run time is quadratic in the number of primitives: 1 s for 100, 23 s for 400.
-_PRUNE_ABOVE_PRIMITIVES = 50
-_MAX_SIMULATED_PRIMITIVES = 150
-
-_REQUIRED_SECTIONS = ("crm_config", "nodes", "resources", "constraints")
-_PRUNABLE_SECTIONS = ("resources", "constraints", "tags")
-_ID_ATTRIBUTES = ("id", "rsc", "with-rsc", "first", "then", "template", "id-ref")
-"""The XML attributes that define an ID or refer to one."""
-_EXTERNAL_REFERENCES = (("configuration/*/*", "id-ref"), (".//acl_permission", "reference"))
-"""(XPath, attribute) of references whose targets must be kept for a pruned CIB to be valid."""
-_ALWAYS_RELEVANT = re.compile(
-    r'"stonith"|type="(remote|eip|aws[\w-]*)"|remote-node|<bundle|rsc-pattern'
-)
-"""Matches entries that are never pruned: fencing devices, resources that define nodes or move IPs,
-and constraints that select resources by pattern."""
-
-_EXIT_VALUE_NOT_SET = (6, 105)
-"""The exit statuses of `crm_attribute` and `crm_resource` for a value that is not set."""
+STOCK_AGENTS = {
+    "awseip": ("elastic_ip",),
+    "aws-vpc-move-ip": ("ip", "address"),
+    "heartbeat:eip": ("elastic_ip",),
+}
+"""The resource agents that move a floating IP themselves, with the parameters for that IP."""
+PROMOTED_ROLES = ("Promoted", "Master")
+UNPROMOTED_ROLES = ("Unpromoted", "Slave")
+FALSE_VALUES = ("false", "no", "off", "0", "n")
+"""The spellings of false that Pacemaker accepts."""
+_INFINITY = 1_000_000
 
 
-class ClusterTooLargeError(CommandError):
-    """Too many resources can affect the watched resources to simulate them in reasonable time."""
+class _Dependency(NamedTuple):
+    """One pair of parts in a colocation or an order. A role is "" if the constraint has none."""
+
+    dependent: str
+    dependent_role: str
+    primary: str
+    primary_role: str
+    score: float
 
 
-class Cib:
-    """A copy of the CIB in a file. `folder` must be private, because a CIB can hold passwords.
+class Configuration:
+    """The resources in a CIB, and their dependencies.
 
     Attributes:
-        settings: The agent's settings, which name this node and the resources that it watches.
-        path: The file, `<folder>/<name>.xml`. The constructor writes `root` to it, if given.
-        timeout_seconds: The time limit for each tool. Copies of this CIB inherit it.
+        cib: The CIB's root element.
+        promotable: The parts that belong to a promotable clone.
+        top_levels: The top-level resource of each resource, by ID.
+        bundles: The IDs of the bundles.
     """
 
-    timeout_seconds = QUERY_TIMEOUT_SECONDS
+    def __init__(self, cib: ET.Element, promotable: Collection[str]) -> None:
+        self.cib, self.promotable = cib, promotable
+        self.top_levels: dict[str, str] = {}
+        self.bundles = {each.attrib["id"] for each in cib.iterfind("configuration//bundle")}
+        # The parts that each resource or template stands for.
+        self._parts: dict[str, list[str]] = {}
+        # The parts of clones, with the number of nodes on which each may be promoted.
+        self._promoted_max: dict[str, float] = {}
+        # For each part: what belongs on its node, what it cannot run without, and what must move
+        # for it to move.
+        self._together: dict[str, set[str]] = defaultdict(set)
+        self._needs: dict[str, set[str]] = defaultdict(set)
+        self._follows: dict[str, set[str]] = defaultdict(set)
+        for top_level in cib.iterfind("configuration/resources/*"):
+            if top_level.tag != "template":
+                self._add_resource(top_level)
+        self._add_orders()
+        self._add_colocations()
 
-    def __init__(
-        self, settings: Settings, folder: str, name: str, root: ET.Element | None = None
-    ) -> None:
-        self.settings = settings
-        self._folder = folder
-        self.path = os.path.join(folder, f"{name}.xml")
-        if root is not None:  # Otherwise, `crm_simulate` writes the file later.
-            ET.ElementTree(root).write(self.path, encoding="utf-8")
-            self.root = root
+    def expand(self, name: str) -> list[str]:
+        """Return the parts that a resource, a template or a tag stands for, in their order."""
+        if name in self._parts:
+            return self._parts[name]
+        references = self.cib.iterfind(f"configuration/tags/tag[@id='{name}']/obj_ref")
+        return [part for each in references for part in self._parts.get(each.attrib["id"], ())]
 
-    @classmethod
-    def copy_live(cls, settings: Settings, folder: str) -> Cib:
-        """Copy the live CIB. If it is large, omit resources unrelated to `settings.resources`."""
-        return cls(settings, folder, "cib", query_live_cib(settings.resources))
+    def find_service(self, name: str) -> list[str]:
+        """Return the parts of a resource's service, nearest first."""
+        return _find_reachable(self.expand(name), self._together)
 
-    @cached_property
-    def root(self) -> ET.Element:
-        """The `<cib>` element, for data that no Pacemaker tool can query.
+    def find_prerequisites(self, part: str) -> list[str]:
+        """Return a part, and every part without which Pacemaker does not run it."""
+        return _find_reachable([part], self._needs)
 
-        If the constructor received no `root`, it is read from the file that `crm_simulate` wrote.
-        """
-        return _read_simulation_output(self.path)
+    def find_dependents(self, parts: Iterable[str]) -> set[str]:
+        """Return every part that Pacemaker does not run without one of the given parts."""
+        needed_by: dict[str, set[str]] = defaultdict(set)
+        for dependent, prerequisites in self._needs.items():
+            for prerequisite in prerequisites:
+                needed_by[prerequisite].add(dependent)
+        return set(_find_reachable({each for part in parts for each in needed_by[part]}, needed_by))
 
-    @cached_property
-    def crm_mon(self) -> str:
-        """The XML text that `crm_mon` prints for this copy."""
-        return self.run("crm_mon", "-1", "--output-as=xml").output
+    def find_anchors(self, name: str) -> list[str]:
+        """Return the top-level resources that determine a resource's node, nearest first."""
+        parts = _find_reachable(self.expand(name), self._follows)
+        return list(dict.fromkeys(self.top_levels[part] for part in parts))
 
-    @cached_property
-    def status(self) -> ET.Element:
-        """The parsed output of `crm_mon` for this copy."""
-        status = parse_xml(self.crm_mon, "crm_mon")
-        # `crm_mon` can exit with status 0 even if the file is missing or is not a CIB.
-        if status.find("summary") is None:
-            reason = status.findtext(".//error")
-            raise CommandError(f"crm_mon cannot read the simulated CIB: {reason}")
-        return status
+    def find_stock_agents(self) -> dict[str, set[str]]:
+        """Return the primitives whose resource agents move an IP, each with the IPs it names."""
+        resources = self.cib.findall("configuration/resources//*[@id]")
+        templates = {each.get("id"): each for each in resources if each.tag == "template"}
+        ips_by_primitive = {}
+        for primitive in (each for each in resources if each.tag == "primitive"):
+            definition = templates.get(primitive.get("template"), primitive)
+            if parameters := STOCK_AGENTS.get(identify_agent(definition)):
+                pairs = (*primitive.iter("nvpair"), *definition.iter("nvpair"))
+                ips = {pair.get("value", "") for pair in pairs if pair.get("name") in parameters}
+                ips_by_primitive[primitive.attrib["id"]] = ips - {""}
+        return ips_by_primitive
 
-    def run(
-        self, program: str, *arguments: str, success_statuses: Collection[int] = (0,)
-    ) -> CommandResult:
-        """Run a Pacemaker tool on this copy. See `check_command` for the arguments and errors."""
-        variables = {"CIB_file": self.path, "CIB_shadow_dir": self._folder, "TMPDIR": self._folder}
-        return check_command(
-            program,
-            *arguments,
-            success_statuses=success_statuses,
-            timeout_seconds=self.timeout_seconds,
-            # An operator's shadow CIB would take precedence over `CIB_file`.
-            environment={**variables, "CIB_shadow": ""},
-        )
+    def _add_resource(self, top_level: ET.Element) -> None:
+        top_id = top_level.attrib["id"]
+        for element in top_level.iter():
+            if element.tag not in ("primitive", "group", "clone", "master", "bundle"):
+                continue
+            primitives = [each.attrib["id"] for each in element.iter("primitive")]
+            parts = [top_id] if top_level.tag == "bundle" else primitives
+            self.top_levels[element.attrib["id"]] = top_id
+            self._parts[element.attrib["id"]] = parts
+            if template := element.get("template"):
+                self._parts.setdefault(template, []).extend(parts)
+            if element.tag == "group":
+                for earlier, later in zip(parts, parts[1:]):
+                    self._needs[later].add(earlier)
+                    for edges in (self._together, self._follows):
+                        edges[later].add(earlier)
+                        edges[earlier].add(later)
+        if top_level.tag in ("clone", "master"):
+            pairs = top_level.iterfind("meta_attributes/nvpair")
+            limits = (p for p in pairs if p.get("name") in ("promoted-max", "master-max"))
+            promoted_max = max((_parse_score(each.get("value", "")) for each in limits), default=1)
+            self._promoted_max.update(dict.fromkeys(self._parts[top_id], promoted_max))
 
-    def get_option(self, name: str) -> str:
-        """Return the value of a cluster option, or "" if it is not set."""
-        return self._query("crm_attribute", "--type=crm_config", "--query", "--quiet", "-n", name)
+    def _add_orders(self) -> None:
+        for order in self.cib.iterfind("configuration/constraints/rsc_order"):
+            is_mandatory = order.get("kind", "Mandatory") == "Mandatory"
+            # With `require-all=false`, one member of a set is enough.
+            sets = order.iterfind("resource_set")
+            has_choice = any(each.get("require-all") in FALSE_VALUES for each in sets)
+            is_after_stop = order.get("first-action") in ("stop", "demote")
+            if is_mandatory and order.get("score") != "0" and not has_choice and not is_after_stop:
+                for each in self._list_dependencies(order):
+                    self._needs[each.dependent].add(each.primary)
 
-    def get_parameter(self, resource: str, name: str, *options: str) -> str:
-        """Return the effective value of a resource parameter, or "" if it is not set.
+    def _add_colocations(self) -> None:
+        colocations = [
+            dependency
+            for colocation in self.cib.iterfind("configuration/constraints/rsc_colocation")
+            # With another attribute, the resources only share a site or a similar set of nodes.
+            if colocation.get("node-attribute", "#uname") == "#uname"
+            for dependency in self._list_dependencies(colocation)
+            if dependency.score > 0
+        ]
+        # A read-only IP prefers a replica, and uses the promoted instance only as a last resort.
+        readers = {each.dependent for each in colocations if each.primary_role in UNPROMOTED_ROLES}
+        for dependent, dependent_role, primary, primary_role, score in colocations:
+            is_mandatory = score >= _INFINITY
+            if is_mandatory:
+                self._needs[dependent].add(primary)
+            is_promoted = primary_role in PROMOTED_ROLES
+            is_binding = is_mandatory or (is_promoted and dependent not in readers)
+            if not is_binding or self._allows_replica(primary, primary_role):
+                continue
+            self._together[dependent].add(primary)
+            # Resources that depend on the same clone can use different instances of it.
+            if primary in self._promoted_max and (
+                not is_promoted or self._promoted_max[primary] > 1
+            ):
+                continue
+            self._follows[dependent].add(primary)
+            if is_mandatory and not self._allows_replica(dependent, dependent_role):
+                self._together[primary].add(dependent)
 
-        `options` are additional arguments for `crm_resource`.
-        """
-        arguments = "--resource", resource, *options, "--get-parameter", name
-        return self._query("crm_resource", *arguments)
+    def _allows_replica(self, part: str, role: str) -> bool:
+        """Return True if an unpromoted instance can satisfy a constraint that names this role."""
+        return part in self.promotable and role not in PROMOTED_ROLES
 
-    def get_meta(self, resource: str, name: str) -> str:
-        """Return the effective value of a resource's meta attribute, or "" if it is not set."""
-        return self.get_parameter(resource, name, "--meta")
+    def _list_dependencies(self, constraint: ET.Element) -> Iterator[_Dependency]:
+        """Yield the pairs in a colocation or an order. In an order, the primary comes first."""
+        is_order = constraint.tag == "rsc_order"
+        score = constraint.get("score", "")
+        # Each set lists (part, role) pairs, and depends on the next set.
+        sets = [
+            [(part, constraint.get(f"{key}-role", "")) for part in self.expand(name)]
+            for key in (("then", "first") if is_order else ("rsc", "with-rsc"))
+            if (name := constraint.get(key))
+        ]
+        for element in self._list_resource_sets(constraint):
+            parts = (part for entry in element for part in self.expand(entry.get("id", "")))
+            members = [(part, element.get("role", "")) for part in parts]
+            if element.get("sequential") not in FALSE_VALUES:
+                set_score = _parse_score(element.get("score", score))
+                for earlier, later in zip(members, members[1:]):
+                    yield _Dependency(*later, *earlier, set_score)
+            sets.insert(0 if is_order else len(sets), members)
+        for dependents, primaries in zip(sets, sets[1:]):
+            for dependent, primary in itertools.product(dependents, primaries):
+                yield _Dependency(*dependent, *primary, _parse_score(score))
 
-    def with_attributes(self, name: str, values: Mapping[str, Mapping[str, str]]) -> Cib:
-        """Return a new copy of this CIB in which the given node attributes are set.
-
-        `values` has the form {node: {attribute: value}}. The copy is saved as `<name>.xml`.
-        """
-        root = copy.deepcopy(self.root)
-        for node, attributes in values.items():
-            _set_node_attributes(root, node, attributes, set_id=f"eip-agent-{name}-{node}")
-        return self.save_as(name, root)
-
-    def without_constraints(self, *prefixes: str) -> Cib:
-        """Return this CIB, or a copy that lacks the constraints whose IDs have these prefixes."""
-        constraints = self.root.iterfind("configuration/constraints/*")
-        if not any(each.get("id", "").startswith(prefixes) for each in constraints):
-            return self
-        root = copy.deepcopy(self.root)
-        for section in root.iterfind("configuration/constraints"):
-            section[:] = [each for each in section if not each.get("id", "").startswith(prefixes)]
-        return self.save_as("without-constraints", root)
-
-    def save_as(self, name: str, root: ET.Element | None) -> Cib:
-        """Return the CIB `<name>.xml` in the same folder. Write `root` to it, unless it is None."""
-        cib = Cib(self.settings, self._folder, name, root)
-        cib.timeout_seconds = self.timeout_seconds
-        return cib
-
-    def prune(self, resources: Iterable[str]) -> Cib:
-        """Return a copy of this CIB. If it is large, omit everything unrelated to `resources`."""
-        root = copy.deepcopy(self.root)
-        _prune_unrelated_resources(root, resources)
-        return self.save_as("pruned", root)
-
-    def run_transition(self, name: str, options: Iterable[str] = (), quorate: bool = True) -> Cib:
-        """Run `crm_simulate` once with additional `options`, and save the result as `<name>.xml`.
-
-        There is no size limit, because a transition with few actions is fast in any cluster.
-        """
-        after = self.save_as(name, None)
-        outputs = f"--save-output={after.path}", f"--save-graph={after.path}.graph"
-        inputs = f"--quorum={'true' if quorate else 'false'}", f"--xml-file={self.path}"
-        self.run("crm_simulate", "--simulate", *inputs, *outputs, *options)
-        return after
-
-    def converge(self, options: Iterable[str]) -> Cib:
-        """Simulate transitions until no resource action remains. See `simulate` for `options`.
-
-        Use only `root` and `status` of the result, because the next simulation overwrites its file.
-        """
-        pending: list[str] = []
-        for result in self.simulate(options=options):
-            actions = result.read_graph().iterfind("synapse/action_set/rsc_op")
-            keys = (action.get("operation_key", "") for action in actions)
-            if not (pending := [key for key in keys if not _NO_STATE_CHANGE.search(key)]):
-                _ = result.root, result.status  # Fill both caches.
-                return result
-        raise CommandError(
-            f"crm_simulate did not reach a stable state, and still plans {pending[0]}. "
-            "Check that resource for pending or failed actions"
-        )
-
-    def simulate(
-        self, failed_nodes: Iterable[str] = (), quorate: bool = True, options: Iterable[str] = ()
-    ) -> Iterator[Cib]:
-        """Simulate node failures, and yield the CIB after each resulting transition.
-
-        `quorate` is whether the remaining nodes have quorum. Read each yielded CIB before
-        requesting the next, because later transitions overwrite its file. `options` are additional
-        arguments for `crm_simulate` in the first transition.
-
-        Raises:
-            ClusterTooLargeError: The simulation would take too long.
-        """
-        if (count := _count_primitives(self.root)) > _MAX_SIMULATED_PRIMITIVES:
-            raise ClusterTooLargeError(
-                "the cluster is too large to ask Pacemaker's scheduler: "
-                f"{count} resources are related, and the limit is {_MAX_SIMULATED_PRIMITIVES}"
-            )
-        cib = self
-        options = [*options, *(f"--node-fail={node}" for node in sorted(failed_nodes))]
-        for number in range(_MAX_TRANSITIONS):
-            cib = cib.run_transition(f"after-{number % 2}", options, quorate)
-            yield cib
-            options = []  # The nodes fail only in the first transition.
-
-    def read_graph(self) -> ET.Element:
-        """Return the graph of the transition that produced this CIB. Use on `simulate` results."""
-        return _read_simulation_output(f"{self.path}.graph")
-
-    def _query(self, program: str, *arguments: str) -> str:
-        """Return the value that a tool prints, or "" if the requested value is not set."""
-        result = self.run(program, *arguments, success_statuses=(0, *_EXIT_VALUE_NOT_SET))
-        return result.output.strip() if result.status == 0 else ""
+    def _list_resource_sets(self, constraint: ET.Element) -> Iterator[ET.Element]:
+        for element in constraint.iterfind("resource_set"):
+            if reference := element.get("id-ref"):
+                yield from self.cib.iterfind(f"configuration//resource_set[@id='{reference}']")
+            else:
+                yield element
 
 
-def parse_xml(text: str, command: str) -> ET.Element:
-    """Parse the output of `command`. Raise `CommandError` if the output is not XML."""
-    try:
-        return ET.fromstring(text)  # noqa: S314 - trusted output of Pacemaker
-    except ET.ParseError:
-        raise CommandError(f"{command} did not return XML: {' '.join(text.split())[:60]}") from None
+def identify_agent(definition: ET.Element) -> str:
+    """Return the name under which `STOCK_AGENTS` would list a primitive's or template's agent.
 
-
-def query_live_cib(watched: Iterable[str]) -> ET.Element:
-    """Return the live CIB's root. If the CIB is large, omit everything unrelated to `watched`."""
-    root = parse_xml(check_command("cibadmin", "--query").output, "cibadmin")
-    _prune_unrelated_resources(root, watched)
-    return root
-
-
-def check_cib_complete(cib: ET.Element) -> None:
-    """Raise `CommandError` if ACLs hide part of the CIB, which would make simulations wrong."""
-    # If ACLs allow access only to an element's children, Pacemaker strips the element's attributes.
-    if not cib.get("validate-with"):
-        raise CommandError("the CIB is incomplete: ACLs hide the attributes of its root element")
-    hidden = [name for name in _REQUIRED_SECTIONS if cib.find(f"configuration/{name}") is None]
-    if cib.find("status") is None:
-        hidden.append("status")
-    if hidden:
-        raise CommandError(f"the CIB is incomplete: ACLs hide {', '.join(hidden)}")
-
-
-def get_fencing_option_name(crm_mon: ET.Element) -> str:
-    """Return `fencing-enabled` if Pacemaker uses that newer option name, else `stonith-enabled`."""
-    has_new_name = "fencing-enabled" in get_cluster_options(crm_mon)
-    return "fencing-enabled" if has_new_name else "stonith-enabled"
-
-
-def find_remote_nodes(crm_mon: ET.Element) -> frozenset[str]:
-    """Return the names of the remote and guest nodes, excluding the containers of bundles."""
-    bundle_nodes = {
-        resource.get("id", "")
-        for resource in crm_mon.iterfind("resources/bundle/replica/resource")
-        if resource.get("resource_agent") == REMOTE_AGENT
-    }
-    nodes = crm_mon.iterfind("nodes/node")
-    return frozenset(
-        node.get("name", "") for node in nodes if node.get("type", "member") != "member"
-    ).difference(bundle_nodes)
-
-
-def _count_primitives(cib: ET.Element) -> int:
-    return len(cib.findall("configuration/resources//primitive"))
-
-
-def _prune_unrelated_resources(cib: ET.Element, watched: Iterable[str]) -> None:
-    """Remove the resources, constraints and tags that cannot affect the watched resources."""
-    if _count_primitives(cib) <= _PRUNE_ABOVE_PRIMITIVES:
-        return
-    if cib.find("configuration/nodes//utilization") is not None:
-        return  # All resources compete for node capacity, so they are all related.
-    sections = [
-        child for child in cib.iterfind("configuration/*") if child.tag in _PRUNABLE_SECTIONS
-    ]
-    # An entry is a top-level resource, a constraint or a tag. `candidates` maps each entry that may
-    # still be removed to the IDs that the entry defines or refers to.
-    candidates = {
-        entry: {element.get(key, "") for element in entry.iter() for key in _ID_ATTRIBUTES} - {""}
-        for section in sections
-        for entry in section
-    }
-    kept_ids = set(watched)
-    for path, attribute in _EXTERNAL_REFERENCES:
-        kept_ids.update(element.get(attribute, "") for element in cib.findall(path))
-    for entry, ids in candidates.items():
-        if _ALWAYS_RELEVANT.search(ET.tostring(entry, "unicode")):
-            kept_ids |= ids
-    # Keep every entry that is connected to a kept ID, directly or through other entries.
-    while related := [entry for entry, ids in candidates.items() if ids & kept_ids]:
-        for entry in related:
-            kept_ids |= candidates.pop(entry)
-
-    for section in sections:
-        # The remaining candidates are unrelated. Remove them, and later their operation history.
-        section[:] = [entry for entry in section if entry not in candidates]
-    removed_ids = set[str]().union(*candidates.values())
-    for history in cib.iter("lrm_resources"):
-        history[:] = [entry for entry in history if get_base_name(entry) not in removed_ids]
-
-
-def _read_simulation_output(path: str) -> ET.Element:
-    with open(path, encoding="utf-8") as file:
-        return parse_xml(file.read(), "crm_simulate")
-
-
-def _set_node_attributes(
-    cib: ET.Element, node: str, values: Mapping[str, str], set_id: str
-) -> None:
-    """Set a node's attributes, replacing permanent and transient attributes of the same names.
-
-    `set_id` is the XML ID of the new `<instance_attributes>` element.
+    That is usually the type, because vendors ship the same agents under their own providers. A
+    generic type such as `eip` identifies an agent only together with its provider.
     """
-    section = cib.find("configuration/nodes")
-    all_entries = cib.iterfind("configuration/nodes/node")
-    entries = [entry for entry in all_entries if entry.get("uname") == node]
-    if not entries and section is not None:  # Remote and guest nodes may have no entry yet.
-        entries = [ET.SubElement(section, "node", id=node, uname=node, type="remote")]
-    states = [state for state in cib.iterfind("status/node_state") if state.get("uname") == node]
-    for parent in (*entries, *states):
-        for attribute_set in parent.iter("instance_attributes"):
-            attribute_set[:] = [pair for pair in attribute_set if pair.get("name") not in values]
-    if entries:
-        new_set = ET.SubElement(entries[0], "instance_attributes", id=set_id)
-        for number, (name, value) in enumerate(sorted(values.items())):
-            ET.SubElement(new_set, "nvpair", id=f"{set_id}-{number}", name=name, value=value)
+    qualified = f"{definition.get('provider')}:{definition.get('type')}"
+    return qualified if qualified in STOCK_AGENTS else definition.get("type", "")
+
+
+def get_property(cib: ET.Element, name: str) -> str:
+    """Return the value of a cluster property, or "" if it is not set."""
+    pair = cib.find(f"configuration/crm_config//nvpair[@name='{name}']")
+    return "" if pair is None else pair.get("value", "")
+
+
+def find_probed(cib: ET.Element) -> set[tuple[str, str]] | None:
+    """Return the (part, node) pairs with a finished operation, or None if probes can be skipped.
+
+    A refresh or a join erases a resource's history. Until the next probe, Pacemaker shows the
+    resource as stopped, although it may be running.
+    """
+    locations = cib.iterfind("configuration/constraints/rsc_location")
+    is_limited = any(each.get("resource-discovery", "always") != "always" for each in locations)
+    if is_limited or get_property(cib, "enable-startup-probes") in FALSE_VALUES:
+        return None
+    return {
+        (history.attrib["id"].partition(":")[0], node.get("uname", ""))
+        for node in cib.iterfind("status/node_state")
+        for history in node.iterfind("lrm/lrm_resources/lrm_resource")
+        if any(operation.get("op-status") != "-1" for operation in history)  # -1 means pending.
+    }
+
+
+def _find_reachable(origins: Iterable[str], edges: Mapping[str, set[str]]) -> list[str]:
+    """Return `origins` and everything that the edges lead to, nearest first."""
+    found = list(origins)
+    seen = set(found)
+    for vertex in found:  # The loop also visits the items that it appends.
+        new = edges.get(vertex, set()) - seen
+        seen |= new
+        found += sorted(new)
+    return found
+
+
+def _parse_score(text: str) -> float:
+    """Convert a Pacemaker score to a number. Return 0 if the text is invalid."""
+    return float(text) if re.fullmatch(r"[+-]?([0-9]+|INFINITY)", text) else 0

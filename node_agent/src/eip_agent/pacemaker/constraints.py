@@ -1,108 +1,157 @@
-"""Reads colocation and order constraints from the CIB as pairs of resources.
+"""Builds and parses the agent's location constraints. This module runs no commands.
 
-A constraint can name resources directly, or through groups, clones, resource sets, tags and
-templates. This module reduces all of these forms to pairs of primitives and bundles. It runs no
-commands. A parameter named `cib` is the CIB's root element.
+A move bans the service from all nodes but the target. A preference, as `pcs resource move` creates,
+would tie with infinite stickiness, and would override a score that forbids a promotion.
+docs/internals/switchover.md has the reasons for each detail.
 """
 
 from __future__ import annotations
 
-import itertools
 import re
+import time
 import xml.etree.ElementTree as ET
-from collections.abc import Collection, Iterable, Iterator
-from typing import TypeVar
+from collections.abc import Collection
+from typing import NamedTuple
 
-INFINITY = 1_000_000
-"""The numeric value of Pacemaker's score `INFINITY`."""
-PROMOTED_ROLES = ("Promoted", "Master")
-UNPROMOTED_ROLES = ("Unpromoted", "Slave")
-FALSE_VALUES = ("false", "no", "off", "0", "n")
-"""The spellings of false that Pacemaker accepts."""
+from eip_agent.pacemaker.cib import Configuration
 
-Operand = tuple[str, str]
-"""A resource's name, with its role in a colocation or its action in an order ("" if not given)."""
+MOVE_PREFIX = "eip-arbiter-move-"
+"""The prefix of the IDs of the constraints that move a service for a failover request."""
+PREFERENCE_PREFIX = "eip-arbiter-active-"
+"""The prefix of the IDs of the constraints that record which node has a floating IP."""
 
-_Vertex = TypeVar("_Vertex", str, Operand)
+_BAN_LIFETIME_SECONDS = 600
+"""A ban expires in case no agent is left to remove it. The expiry does not abort a transition."""
+_PATH = "/cib/configuration/constraints"
 
 
-def list_pairs(cib: ET.Element, constraint: ET.Element) -> Iterator[tuple[Operand, Operand, float]]:
-    """Yield (dependent, primary, score) for each dependency in a colocation or an order.
+class Ban(NamedTuple):
+    """A constraint that keeps a top-level resource off all nodes but the target of a request."""
 
-    In an order, the primary's action comes first.
+    request_id: str
+    resource: str
+    target: str
+
+
+class Edit(NamedTuple):
+    """One change to the location constraints.
+
+    Attributes:
+        delete: The IDs of the constraints to delete, which need not exist.
+        create: The constraints to add. Each replaces a constraint that has the same ID.
     """
-    is_order = constraint.tag == "rsc_order"
-    keys, qualifier = (("then", "first"), "action") if is_order else (("rsc", "with-rsc"), "role")
-    score = constraint.get("score", "")
-    sets = [
-        [(name, constraint.get(f"{key}-{qualifier}", "")) for name in expand(cib, resource)]
-        for key in keys
-        if (resource := constraint.get(key))
-    ]
-    for element in _list_resource_sets(cib, constraint):
-        names = (name for entry in element for name in expand(cib, entry.get("id", "")))
-        members = [(name, element.get(qualifier, "")) for name in names]
-        if element.get("sequential") not in FALSE_VALUES:
-            set_score = parse_score(element.get("score", score))
-            yield from zip(members[1:], members, itertools.repeat(set_score))
-        # A colocated set depends on the next set, but an ordered set on the previous one.
-        sets.insert(0 if is_order else len(sets), members)
-    for dependents, primaries in zip(sets, sets[1:]):
-        yield from itertools.product(dependents, primaries, [parse_score(score)])
+
+    delete: list[str]
+    create: list[ET.Element]
+
+    def list_removed_ids(self) -> list[str]:
+        """Return the IDs of the constraints that are deleted or replaced."""
+        return list(dict.fromkeys((*self.delete, *(each.attrib["id"] for each in self.create))))
+
+    def to_command(self) -> tuple[str, ...]:
+        """Return the command that applies the edit in one change of the CIB."""
+        patch = ET.Element("diff", format="2")
+        for name in self.list_removed_ids():
+            path = f"{_PATH}/rsc_location[@id='{name}']"
+            ET.SubElement(patch, "change", operation="delete", path=path)
+        for constraint in self.create:
+            change = ET.SubElement(patch, "change", operation="create", path=_PATH, position="0")
+            change.append(constraint)
+        return "cibadmin", "--patch", "--xml-text", ET.tostring(patch, "unicode")
 
 
-def _list_resource_sets(cib: ET.Element, constraint: ET.Element) -> Iterator[ET.Element]:
-    """Yield a constraint's resource sets, with each `id-ref` replaced by its target."""
-    for element in constraint.iterfind("resource_set"):
-        if reference := element.get("id-ref"):
-            yield from cib.iterfind(f"configuration/constraints/*/resource_set[@id='{reference}']")
-        else:
-            yield element
+def parse_bans(cib: ET.Element) -> list[Ban]:
+    """Return the bans that any node's agent has created, including expired bans."""
+    bans = []
+    for location in cib.iterfind("configuration/constraints/rsc_location[@rsc]"):
+        name, resource = location.attrib["id"], location.attrib["rsc"]
+        if name == MOVE_PREFIX + resource:
+            for rule in location.iterfind("rule[@id]"):
+                request_id = rule.attrib["id"].removeprefix(f"{name}.")
+                targets = (each.get("value", "") for each in rule.iterfind("expression"))
+                bans += [Ban(request_id, resource, target) for target in targets]
+    return bans
 
 
-def find_alternatives(cib: ET.Element, order: ET.Element) -> set[str]:
-    """Return the members of an order's sets of which only one member has to be active."""
-    return {
-        name
-        for element in _list_resource_sets(cib, order)
-        if element.get("require-all") in FALSE_VALUES and element.get("sequential") in FALSE_VALUES
-        for entry in element
-        for name in expand(cib, entry.get("id", ""))
-    }
+def get_preferred_node(cib: ET.Element, resource: str) -> str:
+    """Return the node that last recorded itself as the holder for a top-level resource, or ""."""
+    path = f"configuration/constraints/rsc_location[@id='{PREFERENCE_PREFIX}{resource}']"
+    location = cib.find(path)
+    return "" if location is None else location.get("node", "")
 
 
-def is_mandatory_order(order: ET.Element) -> bool:
-    """Return True if an order's second action cannot run without its first action."""
-    return order.get("kind", "Mandatory") == "Mandatory" and order.get("score") != "0"
+def build_preference(
+    configuration: Configuration, anchor: str, node: str, all_anchors: Collection[str]
+) -> Edit:
+    """Return the edit that makes a top-level resource prefer one node, or no node for "".
+
+    The edit also deletes the service's preferences for resources that are no longer anchors.
+    `all_anchors` has the anchors of all followed resources, whose preferences must remain.
+    """
+    own_id, in_use = PREFERENCE_PREFIX + anchor, {PREFERENCE_PREFIX + each for each in all_anchors}
+    existing = _list_ids(PREFERENCE_PREFIX, configuration, anchor)
+    location = ET.Element("rsc_location", id=own_id, rsc=anchor, node=node, score="1")
+    outdated = [each for each in existing if each not in in_use]
+    return Edit([own_id, *outdated], [location] if node else [])
 
 
-def is_symmetrical_order(order: ET.Element) -> bool:
-    """Return True if an order also applies, in reverse, to the opposite actions."""
-    return order.get("symmetrical") not in FALSE_VALUES and order.get("kind") != "Serialize"
+def build_move(
+    configuration: Configuration, name: str, target: str, request_id: str, unix_time: float
+) -> Edit:
+    """Return the edit that moves a followed resource's service. `unix_time` is the current time."""
+    bans = []
+    for anchor in configuration.find_anchors(name):
+        promotable = [p for p in configuration.expand(anchor) if p in configuration.promotable]
+        conditions = {anchor: {"attribute": "#uname", "operation": "ne", "value": target}}
+        # If no agent removes the ban after a refused promotion, Pacemaker retries that promotion.
+        # The retry has no demotion in its transition, so the resource agent would not refuse it.
+        is_new = {"operation": "gte", "type": "number", "value": str(int(unix_time))}
+        for part in promotable:
+            conditions[f"{part}-no-retry"] = {
+                "attribute": f"last-failure-{part}#promote_0",
+                **is_new,
+            }
+        for suffix, condition in conditions.items():
+            # The ID does not depend on the request, so two requests never ban all nodes together.
+            ban = ET.Element("rsc_location", id=MOVE_PREFIX + suffix, rsc=anchor)
+            rule = _build_rule(f"{MOVE_PREFIX}{suffix}.{request_id}", condition, unix_time)
+            if promotable:  # Pacemaker would ignore a role on the constraint.
+                rule.set("role", _get_promoted_role(configuration.cib))
+            ban.append(rule)
+            bans.append(ban)
+    # An earlier preference could return the service when the ban is removed.
+    manual_moves = _list_ids("cli-prefer-", configuration, name)
+    return Edit([*manual_moves, *_list_ids(PREFERENCE_PREFIX, configuration, name)], bans)
 
 
-def expand(cib: ET.Element, name: str) -> list[str]:
-    """Return the primitives and bundles that a resource, a tag or a template stands for."""
-    members = (
-        *cib.iterfind(f"configuration/tags/tag[@id='{name}']/obj_ref"),
-        *cib.iterfind(f"configuration/resources//primitive[@template='{name}']"),
-        *cib.iterfind(f"configuration/resources//group[@id='{name}']/primitive"),
-        *cib.iterfind(f"configuration/resources/clone[@id='{name}']//primitive"),
-        *cib.iterfind(f"configuration/resources/master[@id='{name}']//primitive"),
-    )
-    return [part for member in members for part in expand(cib, member.get("id", ""))] or [name]
+def _build_rule(rule_id: str, condition: dict[str, str], unix_time: float) -> ET.Element:
+    end = time.strftime("%Y-%m-%d %H:%M:%SZ", time.gmtime(unix_time + _BAN_LIFETIME_SECONDS))
+    rule = ET.Element("rule", id=rule_id, score="-INFINITY")
+    ET.SubElement(rule, "expression", condition, id=f"{rule_id}-0")
+    ET.SubElement(rule, "date_expression", id=f"{rule_id}-end", operation="lt", end=end)
+    return rule
 
 
-def find_reachable(
-    origins: Iterable[_Vertex], pairs: Collection[tuple[_Vertex, _Vertex]]
-) -> list[_Vertex]:
-    """Return `origins` and everything that (from, to) pairs lead to, nearest first."""
-    found = list(origins)
-    for vertex in found:  # The loop also visits the items that it appends.
-        found += sorted({target for source, target in pairs if source == vertex}.difference(found))
-    return found
+def build_manual_ban_removal(configuration: Configuration, name: str, node: str) -> Edit:
+    """Return the edit that deletes the bans that `pcs resource ban` has created for a service."""
+    return Edit(_list_ids("cli-ban-", configuration, name, suffix=f"-on-{node}"), [])
 
 
-def parse_score(text: str) -> float:
-    """Convert a Pacemaker score or fail count to a number. Return 0 if the text is invalid."""
-    return min(float(text), INFINITY) if re.fullmatch(r"[+-]?([0-9]+|INFINITY)", text) else 0
+def build_move_removal_command(request_id: str) -> tuple[str, ...]:
+    """Return the command that deletes a move's constraints, unless a later move replaced them."""
+    xpath = f"//rsc_location[rule/@id=concat(@id,'.{request_id}')]"
+    return "cibadmin", "--delete-all", "--force", "--xpath", xpath
+
+
+def _list_ids(prefix: str, configuration: Configuration, name: str, suffix: str = "") -> list[str]:
+    """Return the existing constraints whose IDs name any resource of a service."""
+    top_levels = {configuration.top_levels[part] for part in configuration.find_service(name)}
+    resources = (each for each, top in configuration.top_levels.items() if top in top_levels)
+    existing = {each.get("id") for each in configuration.cib.iter("rsc_location")}
+    return [id_ for each in resources if (id_ := f"{prefix}{each}{suffix}") in existing]
+
+
+def _get_promoted_role(cib: ET.Element) -> str:
+    """Return the name of the promoted role. CIB schemas before 3.7 accept only the old name."""
+    version = [int(number) for number in re.findall("[0-9]+", cib.get("validate-with", ""))]
+    return "Master" if version and version < [3, 7] else "Promoted"

@@ -4,15 +4,11 @@ from __future__ import annotations
 
 import os
 import signal
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
 from tests.cluster.harness.faults.base import Verifier, verify_frozen
 from tools.lab.environment import Environment, start_agent
-
-_AGENT_STOP_SECONDS = 1.5
-"""Time for the agent to send its final report. On a real node, systemd allows 10 seconds."""
 
 
 @contextmanager
@@ -91,7 +87,6 @@ def _shut_down(lab: Environment, node: str) -> None:
     lab.cluster.stop(node)
     for pid in lab.cluster.node(node).pids("eip-agent"):
         os.kill(pid, signal.SIGTERM)
-    time.sleep(_AGENT_STOP_SECONDS)
     lab.cluster.power_off(node)
 
 

@@ -91,7 +91,7 @@ class Nginx(_WebService):
 class UnmanagedNginx(_WebService):
     """nginx that starts at boot on every node, and that Pacemaker does not know about.
 
-    Pacemaker manages only the IP's resource, so that resource counts as the service.
+    Pacemaker manages only a Dummy that the IP follows, so that resource counts as the service.
     """
 
     resource = top_resource = IP_RESOURCE

@@ -1,4 +1,4 @@
-"""Failover requests expire by AWS's time, regardless of the node's clock."""
+"""The daemon works on a node whose clock is wrong."""
 
 from __future__ import annotations
 
@@ -6,28 +6,19 @@ import time
 
 import pytest
 
-from tests.support.agent.fake_node import ME, PEER, FakeNode, wait_until
+from tests.support.agent.fake_node import ME, FakeNode, wait_until
 
-AHEAD_SECONDS, PENDING_SECONDS = 121.0, 60.0
-
-
-@pytest.fixture
-def node(node: FakeNode) -> FakeNode:
-    """Return a node whose clock is two minutes ahead of AWS's."""
-    node.region.clock_offset_seconds = -AHEAD_SECONDS
-    return node
+DAY_SECONDS = 86_400
 
 
-def build_failover_request(target: str) -> dict[str, object]:
-    """Return a request that is pending by AWS's time, but has expired by the node's clock."""
-    until_ms = int((time.time() - AHEAD_SECONDS + PENDING_SECONDS) * 1000)
-    return {"id": "o1", "to": target, "u": until_ms, "f": True}
-
-
-def test_switchover_proceeds_when_the_target_node_clock_is_ahead(node: FakeNode) -> None:
-    node.region.grants_claims = False
-    node.region.grant(PEER)
-    node.region.failover_request = build_failover_request(ME)
-    node.replace_command("crm_simulate", "exit 1")
-    node.start()
-    wait_until(lambda: node.has_run_cibadmin("--patch"), "the agent begins the move")
+@pytest.mark.parametrize("offset_seconds", [-30 * DAY_SECONDS, 30 * DAY_SECONDS])
+def test_signatures_incarnation_and_switchover_do_not_depend_on_the_node_clock(
+    node: FakeNode, offset_seconds: int
+) -> None:
+    aws_time = time.time() + offset_seconds
+    node.region.clock_offset_seconds = offset_seconds
+    node.region.failover_request = {"id": "o1", "to": ME, "u": int((aws_time + 300) * 1000)}
+    node.start()  # The fake rejects signatures that use the node's clock.
+    assert abs(node.region.reports[-1].incarnation - aws_time) < 60
+    begin = {"kind": "BeginMove", "request_id": "o1", "resource": "eip"}
+    wait_until(lambda: begin in node.machine.read_new_changes(), "the agent begins the move")

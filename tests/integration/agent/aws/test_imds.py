@@ -41,12 +41,19 @@ def test_expiring_credentials_are_kept_until_a_refresh_succeeds(node: FakeNode) 
     assert cache.current().access_key == "AK"
 
 
-def test_interfaces_map_public_to_private_addresses(node: FakeNode) -> None:
+def test_public_ips_and_domain_are_read(node: FakeNode) -> None:
     imds = ImdsClient(node.url)
     node.region.public_ips = ["203.0.113.7"]
-    (interface,) = imds.interfaces()
-    assert interface.private_ips == ("10.0.0.10", "10.0.0.11")
-    assert interface.public == {"203.0.113.7": "10.0.0.10"}
+    assert imds.public_ips() == ("203.0.113.7",)
     node.region.public_ips = []
-    assert imds.interfaces()[0].public == {}
+    assert imds.public_ips() == ()
     assert imds.identity().domain == "amazonaws.com"
+
+
+def test_imds_is_read_again_after_it_returned_an_invalid_token(node: FakeNode) -> None:
+    imds = ImdsClient(node.url)
+    node.region.token = "<html>\r\nProxy error\r\n</html>"
+    with pytest.raises(AwsError):
+        imds.public_ips()
+    node.region.token, node.region.public_ips = "token", ["203.0.113.7"]
+    assert imds.public_ips() == ("203.0.113.7",)

@@ -9,8 +9,6 @@ from contextlib import suppress
 
 import pytest
 from eip_agent.aws.http import AwsError, HttpConnection
-from eip_agent.config import Settings
-from eip_agent.tools.doctor.aws import check_endpoints
 
 from tests.support.agent.fake_node import FakeNode, wait_until
 
@@ -68,14 +66,16 @@ def proxy() -> Iterator[Proxy]:
 
 def test_proxy_is_used_for_aws_but_not_for_imds(node: FakeNode, proxy: Proxy) -> None:
     node.write_config(proxy=proxy.url)
+    node.region.grants_claims = False
+    node.run_service_on("n1")  # A claim makes the agent call AWS frequently.
     node.start()
 
     def has_reused_connections() -> bool:
         """Wait for more reports and reads. Return True if none of them opened a tunnel."""
         region = node.region
-        tunnels, reads, reports = len(proxy.requests), len(region.reads), len(region.reports)
+        tunnels, reads, reports = len(proxy.requests), region.state_reads, len(region.reports)
         wait_until(
-            lambda: len(region.reads) > reads + 1 and len(region.reports) > reports,
+            lambda: region.state_reads > reads + 1 and len(region.reports) > reports,
             "the agent reports and reads the state",
             30,
         )
@@ -102,32 +102,3 @@ def test_tunnel_error_quotes_the_proxy_response(
         HttpConnection(node.url, 1.0, 1.0, proxy=proxy.url).request("GET", "/", None, {})
     assert refused.value.kind == "connect"
     assert response.split(b"\r")[0].decode() in str(refused.value)
-
-
-@pytest.mark.parametrize(
-    ("response", "remediation"),
-    [
-        (
-            "407 Proxy Authentication Required",
-            "Allow this node to use the proxy without a password",
-        ),
-        ("403 Forbidden", "Allow CONNECT"),
-        ("502 Bad Gateway", "Check the proxy's log"),
-        ("503 Service Unavailable", "Check the proxy's log"),
-        ("429 Too Many Requests", "Check the proxy's log"),
-        ("is not a status line", "Check that a proxy is running"),
-        ("", "Check that a proxy is running"),
-    ],
-)
-def test_doctor_attributes_a_failed_tunnel_to_the_proxy(
-    proxy: Proxy, response: str, remediation: str
-) -> None:
-    proxy.response = f"HTTP/1.1 {response}\r\n\r\n".encode()
-    url = proxy.url if response else "http://127.0.0.1:1"
-    connections, findings = check_endpoints(Settings(region="eu-central-1", proxy=url))
-    assert not connections
-    assert {finding.check for finding in findings} == {"EventBridge endpoint", "DynamoDB endpoint"}
-    for finding in findings:
-        assert "through the proxy" in finding.message
-        assert response in finding.message
-        assert finding.remediation.startswith(remediation)

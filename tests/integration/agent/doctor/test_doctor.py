@@ -1,49 +1,212 @@
-"""The output format and the exit status of `eip-agent doctor`."""
+"""The checks in `eip_agent.doctor` and the command's output, with a real daemon and fake AWS."""
 
 from __future__ import annotations
 
-from eip_agent.tools.doctor.findings import failure, get_exit_status, note, ok, warning
-from eip_agent.tools.doctor.main import format_report
+import json
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any
+
+import pytest
+from eip_agent import __version__, doctor
+from eip_agent.config import Settings
+from eip_agent.finding import Finding, Level
+from eip_contract.state import NO_PRIVATE_IP, SETTLED, AddressStatus, ClusterStatus, NodeStatus
+
+from tests.support.agent.fake_commands import FakeCommands
+from tests.support.agent.fake_node import ME, PUBLIC_IP, FakeNode, wait_until
+
+SETTINGS = Settings(cluster_id="web")
+PRIMARY, SECONDARY = "10.0.0.10", "10.0.0.11"
+NODE = NodeStatus(interface_id="eni-1", private_ips=(PRIMARY, SECONDARY))
+ADDRESS = AddressStatus("eip", PUBLIC_IP, None, 1, SETTLED, None, None, 0)
+ON_SECONDARY = replace(ADDRESS, private_ip_index=1)
+OVERLAY = replace(ADDRESS, ip="10.99.0.10", private_ip_index=NO_PRIVATE_IP)
+PUBLIC_ENDPOINT = "52.94.0.1"
 
 
-def test_exit_status_follows_the_most_severe_finding() -> None:
-    passed, noted = ok("a", "b"), note("a", "b")
-    warned, failed = warning("a", "b", "c"), failure("a", "b", "c")
-    assert get_exit_status([]) == get_exit_status([passed, noted]) == 0
-    assert get_exit_status([passed, warned]) == 2
-    assert get_exit_status([warned, failed, passed]) == 1
+def build_status(node: NodeStatus = NODE, address: AddressStatus = ADDRESS) -> ClusterStatus:
+    return ClusterStatus(1, {address.resource: address}, {ME: node})
 
 
-def test_report_lists_failures_first_and_hides_passed_checks() -> None:
-    findings = [
-        ok("A long name", "passed"),
-        note("A", "unusual"),
-        warning("B", "slow", "Run: tune"),
-        failure("CD", "broken", "Run: repair"),
-    ]
-    assert format_report(findings, verbose=False, use_color=False).splitlines() == [
-        "failure  CD  broken",
-        "             Run: repair",
-        "warning  B   slow",
-        "             Run: tune",
-        "note     A   unusual",
-        "",
-        "This node is not ready for a failover. Failures: 1, warnings: 1, passed: 1.",
-    ]
+class Doctor:
+    """Runs the command in this process, with a fake for the cluster manager's checks."""
+
+    def __init__(self, node: FakeNode, capsys: pytest.CaptureFixture[str]) -> None:
+        self._node, self._capsys = node, capsys
+        self.cluster_finding = Finding(Level.OK, "Cluster", "checked")
+        self.cluster_arguments: list[Mapping[str, str]] = []
+
+    def run(self, *, as_json: bool = False, verbose: bool = False) -> tuple[int, str]:
+        config = str(self._node.config)
+        status = doctor.run(config, self._check_cluster, as_json=as_json, verbose=verbose)
+        return status, self._capsys.readouterr().out
+
+    def read_messages(self, level: str) -> dict[str, str]:
+        findings = json.loads(self.run(as_json=True)[1])["findings"]
+        assert all("Run: " in each["remediation"] for each in findings if each["level"] != "ok")
+        return {each["check"]: each["message"] for each in findings if each["level"] == level}
+
+    def _check_cluster(self, _settings: Settings, *arguments: Mapping[str, str]) -> list[Finding]:
+        self.cluster_arguments = list(arguments)
+        return [self.cluster_finding]
 
 
-def test_report_is_only_a_summary_when_all_checks_pass() -> None:
-    report = format_report([ok("A", "passed")], verbose=False, use_color=False)
-    assert report == "This node is set up for a failover. Failures: 0, warnings: 0, passed: 1.\n"
+@pytest.fixture
+def command(
+    node: FakeNode, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> Doctor:
+    monkeypatch.setattr(doctor, "SYSTEMD_DIRECTORY", str(node.folder / "systemd"))
+    return Doctor(node, capsys)
 
 
-def test_verbose_report_lists_passed_checks_last() -> None:
-    findings = [ok("A", "passed"), warning("B", "slow", "Run: tune")]
-    lines = format_report(findings, verbose=True, use_color=False).splitlines()
-    assert lines[2] == "ok       A  passed"
-    assert "review the warnings" in lines[-1]
+def test_exit_status_and_output_follow_the_worst_finding(node: FakeNode, command: Doctor) -> None:
+    node.start()
+    wait_until(lambda: command.run() == (0, "Failures: 0, warnings: 0, passed: 7.\n"), "it passes")
+    wait_until(lambda: "ok       Cluster: checked\n" in command.run(verbose=True)[1], "it is shown")
+    for level, status in ((Level.NOTE, 0), (Level.WARNING, 2), (Level.FAILURE, 1)):
+        command.cluster_finding = Finding(level, "Cluster", "a\x1b[2Jb", "Run: true")
+        expected = status, [f"{level.value:<8} Cluster: a [2Jb", "         Run: true"]
+
+        def is_first(expected: object = expected) -> bool:
+            status, output = command.run()
+            return (status, output.splitlines()[:2]) == expected
+
+        wait_until(is_first, f"the {level.value} comes first")
 
 
-def test_report_colors_the_level_and_replaces_other_control_characters() -> None:
-    report = format_report([failure("A", "x\x1b[2J", "y\x1b[2J")], verbose=False, use_color=True)
-    assert report.startswith("\x1b[31mfailure\x1b[0m  A  x?[2J\n            y?[2J\n")
+def test_problem_of_running_daemon_is_a_failure(node: FakeNode, command: Doctor) -> None:
+    node.region.processes_reports = False
+    node.spawn()
+    wait_until(
+        lambda: "not confirmed a report" in command.run()[1] and command.run()[0] == 1, "it fails"
+    )
+
+
+def test_other_checks_run_without_daemon_and_send_no_report(
+    node: FakeNode, command: Doctor
+) -> None:
+    node.write_config(function_url=node.url)
+    assert command.read_messages("failure") == {"Agent": "The agent is not running"}
+    assert command.read_messages("ok").keys() >= {"Arbiter", "Route to AWS", "Cluster"}
+    assert command.cluster_arguments == [{"eip": PUBLIC_IP}, {}]
+    assert (node.region.reports, node.region.function_url_reports) == ([], [])
+
+
+def test_overlay_ip_that_no_interface_has_is_passed_to_cluster_checks(
+    node: FakeNode, command: Doctor
+) -> None:
+    node.region.private_ip_index = NO_PRIVATE_IP
+    command.run()
+    assert command.cluster_arguments == [{"eip": PUBLIC_IP}, {"eip": PUBLIC_IP}]
+
+
+@pytest.mark.parametrize(
+    ("fault", "check", "text"),
+    [
+        ({"metadata_up": False}, "Instance metadata", "HTTP 503"),
+        ({"metadata_faults": {"credentials/": (404, "")}}, "Instance metadata", "no IAM role"),
+        ({"behavior": "throttle"}, "Arbiter", "ThrottlingException"),
+        ({"cluster_exists": False}, "Arbiter", "eip-arbiter:cluster=classic"),
+        ({"resource": "vip"}, "Floating IP", "follow eip (resources in tags: vip)"),
+    ],
+)
+def test_aws_fault_is_named_and_cluster_is_still_checked(
+    node: FakeNode, command: Doctor, fault: dict[str, Any], check: str, text: str
+) -> None:
+    vars(node.region).update(fault)
+    assert text in command.read_messages("failure")[check]
+    assert command.cluster_arguments == [{}, {}]
+
+
+def test_unreachable_eventbridge_is_a_failure(node: FakeNode, command: Doctor) -> None:
+    node.write_config(endpoint_url_events="http://127.0.0.1:9")
+    assert command.read_messages("failure")["Route to AWS"] == "EventBridge does not respond"
+
+
+def test_invalid_setting_fails_with_status_1(node: FakeNode) -> None:
+    node.write_config(endpoints="ipv5")
+    result = node.run_command("doctor")
+    assert (result.returncode, result.stderr) == (1, "")
+    assert "endpoints: 'ipv5' is not one of" in result.stdout
+
+
+@pytest.mark.parametrize(("state", "level"), [("enabled", "ok"), ("disabled", "warning")])
+def test_unit_is_checked_only_under_systemd(
+    node: FakeNode, command: Doctor, commands: FakeCommands, state: str, level: str
+) -> None:
+    commands.install("systemctl", f"echo {state}; [ {state} = enabled ]")
+    assert "Start at boot" not in command.read_messages(level)
+    (node.folder / "systemd").mkdir()
+    assert state in command.read_messages(level)["Start at boot"]
+
+
+@pytest.mark.parametrize(
+    ("change", "level"),
+    [
+        ({"version": "0.0.1"}, Level.WARNING),
+        ({"cluster_id": "other"}, Level.FAILURE),
+        ({"resources": {"vip": {}}}, Level.FAILURE),
+        ({"resources": {}}, None),
+    ],
+)
+def test_outdated_daemon_needs_a_restart(change: dict[str, Any], level: Level | None) -> None:
+    status = {"version": __version__, "cluster_id": "web", "resources": {"eip": {}}, "problems": []}
+    findings = doctor.check_daemon(SETTINGS, {**status, **change})
+    restarts = [each.level for each in findings if "systemctl restart" in each.remediation]
+    assert restarts == ([level] if level else [])
+
+
+@pytest.mark.parametrize(
+    ("status", "text"),
+    [
+        (build_status(NodeStatus()), "has not found the tag eip-arbiter:cluster=web"),
+        (build_status(NODE._replace(tag_errors="bad interface")), "invalid tags: bad interface"),
+        (build_status(NODE._replace(endangered_ip="192.0.2.9")), "own Elastic IP 192.0.2.9"),
+        (build_status(address=OVERLAY), "source/destination check"),
+        (
+            build_status(NODE._replace(missing_private_ips=(SECONDARY,)), ON_SECONDARY),
+            f"does not have the private IP {SECONDARY}",
+        ),
+    ],
+)
+def test_instance_that_cannot_take_the_ip_fails(status: ClusterStatus, text: str) -> None:
+    findings = doctor.check_registration(SETTINGS, status, ME)
+    (failure,) = (each for each in findings if each.level is Level.FAILURE)
+    assert text in failure.message
+
+
+@pytest.mark.parametrize(
+    ("address", "endpoint_ip", "source_ip", "level"),
+    [
+        (ADDRESS, PUBLIC_ENDPOINT, PRIMARY, Level.WARNING),
+        (ON_SECONDARY, PUBLIC_ENDPOINT, PRIMARY, Level.OK),
+        (OVERLAY, PUBLIC_ENDPOINT, PRIMARY, Level.OK),
+        (ADDRESS, "10.0.0.99", PRIMARY, Level.OK),
+        (ADDRESS, "2600:1f18::1", "2600:1f18::2", Level.OK),
+        (OVERLAY, PUBLIC_ENDPOINT, "", Level.OK),
+    ],
+)
+def test_route_is_at_risk_only_via_the_private_ip_of_an_elastic_ip(
+    address: AddressStatus, endpoint_ip: str, source_ip: str, level: Level
+) -> None:
+    status = build_status(address=address)
+    assert doctor.check_route(status, ME, endpoint_ip, source_ip).level is level
+
+
+@pytest.mark.parametrize(
+    ("address", "local_ips", "absent_ip"),
+    [
+        (ADDRESS, [PRIMARY], ""),
+        (ON_SECONDARY, [PRIMARY], SECONDARY),
+        (ON_SECONDARY, [PRIMARY, SECONDARY], ""),
+        (ON_SECONDARY, [], ""),  # The interface is not visible.
+        (OVERLAY, [], OVERLAY.ip),
+        (OVERLAY, [OVERLAY.ip], ""),
+        (replace(OVERLAY, ip="pl-0123"), [], ""),
+    ],
+)
+def test_destination_ip_is_absent_only_if_it_is_known_and_not_local(
+    address: AddressStatus, local_ips: list[str], absent_ip: str
+) -> None:
+    assert doctor.find_absent_ip(build_status(address=address), ME, "eip", local_ips) == absent_ip

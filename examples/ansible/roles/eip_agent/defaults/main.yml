@@ -14,11 +14,9 @@ eip_agent_settings: {}
 eip_agent_guard: false
 eip_agent_guard_users: []
 
-# Run `eip-agent setup`, which requires the agent on all nodes of the cluster.
+# Run `eip-agent setup`, which creates no resources, so those in eip_agent_resources must exist. To replace
+# awseip or a similar resource agent, setup needs the agent on all nodes of the cluster.
 eip_agent_pacemaker: true
 
-# The resource or group that needs the address, or none. Set it if `eip-agent setup` asks for --with.
-eip_agent_with: ""
-
-# Continue if the takeover simulation of `eip-agent setup` is inconclusive. Test a switchover afterward.
-eip_agent_accept_unknown: false
+# Pass --allow-dummy to `eip-agent setup`. Read about that option in `man eip-agent` first.
+eip_agent_allow_dummy: false

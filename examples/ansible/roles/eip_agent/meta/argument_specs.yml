@@ -1,7 +1,7 @@
 ---
 argument_specs:
   main:
-    short_description: Install and configure the agent, and set up its Pacemaker resources
+    short_description: Install and configure the agent, and connect it to Pacemaker
     options:
       eip_agent_cluster_id:
         description: The value of the tag eip-arbiter:cluster.
@@ -43,9 +43,6 @@ argument_specs:
       eip_agent_pacemaker:
         description: Whether the role runs eip-agent setup.
         type: bool
-      eip_agent_with:
-        description: The Pacemaker resource or group that needs the address, or none.
-        type: str
-      eip_agent_accept_unknown:
-        description: Whether setup continues if its takeover simulation is inconclusive.
+      eip_agent_allow_dummy:
+        description: Whether the role passes --allow-dummy to eip-agent setup.
         type: bool

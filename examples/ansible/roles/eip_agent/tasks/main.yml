@@ -36,7 +36,7 @@
     msg: The agent is not installed yet, so check mode does not test the start of its services or the setup.
   when: eip_agent_install_skipped
 
-# This step comes last, because the Pacemaker resource needs a running agent to start.
+# This step comes last, because setup asks the running agent for the floating IPs.
 - name: Configure Pacemaker
   ansible.builtin.import_tasks: pacemaker.yml
   when: eip_agent_pacemaker and not eip_agent_install_skipped

@@ -1,11 +1,9 @@
 ---
-# Without --yes and without a terminal, setup only shows its commands. It then exits with 2 if there are any,
-# with 0 if there is nothing to change, and with 75 on a node that does not run the service.
+# Without --yes and without a terminal, setup only shows its changes. It then exits with 2 if there are any,
+# with 0 if there is nothing to change, and with 75 if it must run on the active node first.
 - name: Run eip-agent setup
   vars:
-    eip_agent_setup_options: >-
-      {{ '--with ' ~ (eip_agent_with | quote) if eip_agent_with else '' }}
-      {{ '--accept-unknown' if eip_agent_accept_unknown | bool else '' }}
+    eip_agent_setup_options: "{{ '--allow-dummy' if eip_agent_allow_dummy | bool else '' }}"
   ansible.builtin.shell: |
     plan=$(eip-agent setup {{ eip_agent_setup_options }} < /dev/null)
     status=$?
@@ -16,7 +14,7 @@
     fi
     exit "$status"
   check_mode: false
-  throttle: 1 # If no service is running yet, all nodes would otherwise apply the changes at the same time.
+  throttle: 1 # All nodes would otherwise apply the same changes at the same time.
   register: eip_agent_setup
   changed_when: eip_agent_setup.rc == 2
   failed_when: eip_agent_setup.rc not in [0, 2, 75]

@@ -17,7 +17,6 @@ Terms:
 from __future__ import annotations
 
 import secrets
-from collections.abc import Collection
 from dataclasses import replace
 from datetime import datetime
 from typing import Any
@@ -148,8 +147,6 @@ def leave(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     The history is kept. The next scheduled health check resolves the cluster's open alerts.
 
     Request fields:
-        gone: An optional list of node names or instance IDs. The operator confirms that these nodes
-            no longer need the arbiter. Listing a node that still reports has no effect.
         dry_run: If true, only check whether the cluster can leave.
 
     Returns:
@@ -157,18 +154,17 @@ def leave(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         outcome is "removed" if the state was cleared, and "ok" if nothing was changed.
 
     Raises:
-        RefusedError: A node might still depend on the arbiter.
+        RefusedError: A node is still reporting.
     """
     now_ms = deps.arbiter.clock()
     cluster_id = payload.read_name("cluster", "a cluster name")
-    retired_nodes = payload.read_names("gone")
     is_dry_run = payload.read_bool("dry_run")
     audit_suffix = payload.read_audit_suffix()
     payload.validate()
     state = deps.arbiter.store.read(cluster_id)
     if state is None or state.is_empty:
         return {"outcome": "ok", "known": False, "message": f"{cluster_id} is not registered"}
-    _check_all_nodes_left(state, retired_nodes, now_ms)
+    _check_no_node_reports(state, now_ms)
     if is_dry_run:
         return {"outcome": "ok", "known": True, "message": f"{cluster_id} can leave"}
     state = deps.arbiter.flush_outbox(state)
@@ -217,35 +213,18 @@ def _read_end_time_ms(payload: Payload, now_ms: int) -> int:
     return until_ms
 
 
-def _check_all_nodes_left(state: ClusterState, retired_nodes: Collection[str], now_ms: int) -> None:
-    """Check that no node of the cluster depends on the arbiter anymore.
-
-    A node that has stopped reporting might still run Pacemaker, and so still need the arbiter to
-    move a floating IP. A node therefore counts as having left only in these cases:
-
-    - The node's agent reported that the node has left.
-    - EC2 reported that the instance was terminated.
-    - The node has stopped reporting, and the operator listed the node in `retired_nodes`.
+def _check_no_node_reports(state: ClusterState, now_ms: int) -> None:
+    """Check that all agents have stopped, because a cluster that reports still uses the arbiter.
 
     Raises:
-        RefusedError: A node has not left. The message lists the active nodes first.
+        RefusedError: A node is still reporting. The message lists the active nodes first.
     """
     holders = {address.holder for address in state.addresses.values()}
-    nodes = [node for node in state.nodes.values() if not liveness.has_left(node)]
-    nodes = [node for node in nodes if liveness.shutdown_state(node) != "terminated"]
+    nodes = [node for node in state.nodes.values() if liveness.shutdown_state(node) != "terminated"]
     # Sort the active nodes first (False sorts before True), and then by name.
     nodes.sort(key=lambda node: (node.instance_id not in holders, node.name))
     if reporting := [node.name for node in nodes if liveness.is_fresh(node, now_ms)]:
         raise RefusedError(
-            f"the agent is still reporting on {join_names(reporting)}. "
-            f"Run on {', then on '.join(reporting)}: {AGENT_LEAVE_COMMAND}"
-        )
-    # None of these nodes is reporting. `retired_nodes` can list a node by instance ID or by name.
-    nodes = [node for node in nodes if node.instance_id not in retired_nodes]
-    if names := [node.name for node in nodes if node.name not in retired_nodes]:
-        options = " ".join(f"--gone {name}" for name in names)
-        raise RefusedError(
-            f"Pacemaker on {join_names(names)} may still need the arbiter: the agent stopped "
-            f"reporting without confirming that it left. Run there: {AGENT_LEAVE_COMMAND}. "
-            f"If you have already done so, or a node is permanently offline, add: {options}"
+            f"the agent is still reporting on {join_names(reporting)}, or stopped less than 30 s "
+            f"ago. Run on {', then on '.join(reporting)}: {AGENT_LEAVE_COMMAND}"
         )

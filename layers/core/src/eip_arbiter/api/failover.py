@@ -30,8 +30,7 @@ import contextlib
 from dataclasses import dataclass, replace
 from typing import Any
 
-from eip_contract.fencing import FENCED
-from eip_contract.report import ReasonCode
+from eip_contract.fencing import UNCLEAN_STATES
 
 from eip_arbiter.api.requests import (
     Dependencies,
@@ -56,7 +55,7 @@ from eip_arbiter.decision.models import (
     fingerprint_prefix,
 )
 from eip_arbiter.health import outages, readiness
-from eip_arbiter.health.move_warnings import list_move_warnings, list_power_off_warnings
+from eip_arbiter.health.move_warnings import list_power_off_warnings
 from eip_arbiter.health.problems import describe_progress
 from eip_arbiter.ports import Ec2Error, StoreError
 from eip_arbiter.text import join_names
@@ -85,15 +84,6 @@ of those five requests and of the moves that they caused.
 
 FORCE_HINT = "use `force` to override"
 """The remediation for a refusal that `force` overrides."""
-
-_CHANGE_BY_REASON: dict[ReasonCode | None, str] = {
-    ReasonCode.BANNED_BY_CONSTRAINT: "change or delete the constraint",
-    ReasonCode.RESOURCE_DISABLED: "enable the resource",
-    ReasonCode.STOP_ALL_RESOURCES: "unset stop-all-resources",
-    ReasonCode.AGENT_MISSING: "install the resource agent",
-    ReasonCode.INTERFACE_MISSING: "correct the resource's nic parameter",
-}
-"""What an operator must change in Pacemaker or on the node before a failover can work."""
 
 
 @dataclass(frozen=True)
@@ -163,7 +153,8 @@ def request_failover(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         request_id: The ID of the failover request. The default is Lambda's request ID.
         wait_seconds: How long to wait for the outcome. The default is `MAX_WAIT_SECONDS`.
         force: If true, allow a target that automatic failover would skip. The target's agent then
-            clears the node's failures, its standby mode and the bans of `crm_resource`.
+            clears the node's failures, its standby mode and the bans of `crm_resource`. With or
+            without `force`, the agent moves nothing if Pacemaker would not run the service there.
         dry_run: If true, only check whether the request would be accepted.
 
     Returns:
@@ -211,8 +202,7 @@ def request_failover(deps: Dependencies, payload: Payload) -> dict[str, Any]:
             cleanup = f"clear the manual bans, failures and standby mode of {move.target.name}"
             forced_steps = f"{cleanup}, start the service there, and " if move.force else ""
             plan = f"Pacemaker would {forced_steps}move {move.description}"
-            risks = list_move_warnings(context)
-            risks += [] if move.target is context.holder else list_power_off_warnings(context)
+            risks = [] if move.target is context.holder else list_power_off_warnings(context)
             warnings = [warning._asdict() for warning in risks]
             response = move.build_response("would-move", f"{plan}; nothing was done")
             return {**response, "plan": plan, "warnings": warnings}
@@ -339,31 +329,16 @@ def _check_failover(move: _Move, expected_holder: str) -> None:
     refusal = rules.target_refusal_reason(context, target, force=True)
     if reason := refusal or readiness.unreachable_reason(context, target):
         raise RefusedError(f"{target.name} {reason}, so it cannot take over")
-    for ip_context in map(context.for_address, context.group):
-        _check_configuration(ip_context, target)
     _check_fencing(context, target)
     if move.force:
         return
-    # When the arbiter refuses a claim, the service fails to start and Pacemaker bans the node. The
-    # node then reports that it cannot run the service. A failover request lifts such a ban, so skip
-    # the `cannot_run_reason` check in that case. `replies` has the arbiter's replies to claims.
-    was_claim_refused = any(target.instance_id in ip.replies for ip in context.group)
     for ip_context in map(context.for_address, context.group):
-        cannot_run = None if was_claim_refused else readiness.cannot_run_reason(ip_context, target)
-        if reason := rules.target_refusal_reason(ip_context, target, force=False) or cannot_run:
+        reason = rules.target_refusal_reason(ip_context, target, force=False)
+        if not reason and (cannot_run := readiness.cannot_run_reason(ip_context, target)):
+            reason = f"{cannot_run}; `eip-agent doctor` on that node lists bans and failed actions"
+        if reason:
             message = f"{target.name} {reason}"
             raise RefusedError(message, RefusalCode.FORCE_REQUIRED, hint=FORCE_HINT)
-
-
-def _check_configuration(context: RuleContext, target: Node) -> None:
-    """Refuse a target that Pacemaker's configuration excludes, which `force` does not change."""
-    reported = readiness.get_reported_resource(context, target)
-    change = _CHANGE_BY_REASON.get(reported.reason_code)
-    # The agents remove their own constraints as needed.
-    is_temporary = reported.reason_subject.startswith("eip-arbiter-")
-    if change and not is_temporary and (reason := readiness.cannot_run_reason(context, target)):
-        hint = f"even a forced failover does not override that, so {change} first"
-        raise RefusedError(f"{target.name} {reason}; {hint}")
 
 
 def _check_fencing(context: RuleContext, target: Node) -> None:
@@ -371,7 +346,7 @@ def _check_fencing(context: RuleContext, target: Node) -> None:
     report, holder = target.report, context.holder
     if not (report and holder and holder.name in report.members and context.is_claiming(holder)):
         return
-    unclean = sorted(name for name, state in report.fencing.items() if state != FENCED)
+    unclean = sorted(name for name, state in report.fencing.items() if state in UNCLEAN_STATES)
     if unclean and holder.name not in unclean and holder is not target:
         raise RefusedError(
             f"Pacemaker would stop the service on {holder.name}, but cannot start it until it has "

@@ -27,7 +27,6 @@ from typing import Any
 
 from eip_contract.report import ReportRejected
 
-from eip_arbiter.api.prediction import predict_failover
 from eip_arbiter.api.requests import (
     Dependencies,
     Payload,
@@ -43,7 +42,13 @@ from eip_arbiter.decision.models import ClusterState, Node
 from eip_arbiter.health.checker import ClusterHealth
 from eip_arbiter.health.models import SEVERITY_LABELS, STATE_BY_SEVERITY, CheckResult
 from eip_arbiter.health.problems import AddressHealth
-from eip_arbiter.health.readiness import list_standby_nodes, unreachable_reason
+from eip_arbiter.health.readiness import (
+    get_reported_resource,
+    keep_confirmed_members,
+    list_standby_nodes,
+    unreachable_reason,
+)
+from eip_arbiter.health.serving import find_node_with_ip
 from eip_arbiter.ports import TAG_CLUSTER, UNAUTHORIZED, Ec2Error, StoreError, TagScan
 from eip_arbiter.reconciler.loop import DryRunBudget
 from eip_arbiter.text import format_time, format_timestamp, join_names
@@ -118,14 +123,15 @@ def get_status(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         `outcome` ("ok"), `message`, the fields of `format_summary`, and these fields:
 
         - `version`: The version number of the stored state.
-        - `nodes`: One entry for each verified node (see `_format_node`).
+        - `nodes`: One entry for each confirmed member (see `_format_node`).
         - `timeline`: The last 24 hours as periods, oldest first. Each has a `state` from
           `TIMELINE_STATES`, its start as `since`, and its length in 20-minute `slots`.
     """
     state = load_cluster(deps.arbiter.store, payload)
     cluster = deps.checker.check_cluster(state, deps.fleet.read_last_check(state.cluster_id))
     summary = format_summary(cluster)
-    nodes = sorted(state.verified_nodes.values(), key=lambda node: node.name)
+    members = keep_confirmed_members(state).verified_nodes.values()
+    nodes = sorted(members, key=lambda node: node.name)
     now_ms = deps.arbiter.clock()
     periods = cluster.build_timeline(now_ms, deps.fleet.read_last_run()).list_periods(now_ms)
     return {
@@ -142,7 +148,7 @@ def get_status(deps: Dependencies, payload: Payload) -> dict[str, Any]:
 
 
 def get_history(deps: Dependencies, payload: Payload) -> dict[str, Any]:
-    """Return a cluster's latest moves, refused claims and operator actions, newest first.
+    """Return a cluster's latest moves, problems and operator actions, newest first.
 
     Request fields:
         limit: The maximum number of entries to return. The default is `DEFAULT_ENTRIES`.
@@ -200,8 +206,7 @@ def run_doctor(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         `outcome`, `message` and `checks`. The outcome is "problems" if any check failed, and "ok"
         otherwise. Each item of `checks` has the fields `check` (a name), `ok` and `message`. The
         response also has `cluster`, `severity` and `problems`, as in the `status` action, and
-        `warnings`, as in the dry run of a failover. Warnings do not affect the outcome.
-        `failovers` has the result of `predict_failover` for each IP that has an active node.
+        `warnings` about the alerts' subscriptions. Warnings do not affect the outcome.
     """
     state = load_cluster(deps.arbiter.store, payload)
     result = deps.fleet.read_last_check(state.cluster_id)
@@ -227,13 +232,6 @@ def run_doctor(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     if budget.error_code:
         checks.append(("ec2", False, f"Some EC2 checks did not complete: {budget.error_code}."))
     checks += [("routes", ok, message) for message, ok in route_checks]
-    failovers = []
-    for health in cluster.addresses:
-        if holder := health.context.holder:
-            failovers.append(prediction := predict_failover(health, holder))
-            # During an outage, the problem already explains why no node has taken over.
-            if not health.outage:
-                checks.append(("takeover", health.failover == "yes", prediction["message"]))
     checks += _list_passed_checks(cluster, state, scan, has_ec2_results=not budget.error_code)
     # The check of the nodes' tags ends with a command, so no other message may follow it.
     ordered = sorted(checks, key=lambda check: check in tag_checks)
@@ -242,11 +240,7 @@ def run_doctor(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         "outcome": "problems" if failures else "ok",
         **{name: format_summary(cluster)[name] for name in ("cluster", "severity", "problems")},
         "checks": [{"check": name, "ok": ok, "message": message} for name, ok, message in checks],
-        "failovers": failovers,
-        "warnings": [
-            *(warning._asdict() for warning in cluster.move_warnings + cluster.merge_warnings),
-            *subscriptions,
-        ],
+        "warnings": list(subscriptions),
         "message": " ".join(failures) or cluster.message,
     }
 
@@ -293,7 +287,8 @@ def _format_address(cluster: ClusterHealth, health: AddressHealth) -> dict[str, 
     - `state`: The health of the IP, which is "ok", "at_risk" or "down".
     - `serving`: Whether the whole service runs on the node that has the IP: "yes", "no", "unknown".
     - `service`: The names of the service's resources, as far as they are known.
-    - `failover`: Whether a failover would work now, as "yes", "no" or "unknown".
+    - `failover`: Whether a standby node could run the service and get the IP, as "yes", "no" or
+      "unknown". This does not cover quorum and fencing after a failure of the active node.
     - `phase`: "moving" until EC2 confirms a move, and "settled" otherwise.
     - `granted_by`: The ID of the rule that made the current grant.
     - `now`: The decision that the rules would make if they were evaluated now.
@@ -455,7 +450,7 @@ def _list_passed_checks(
     """
     for health in cluster.addresses:
         holder, label = health.context.holder, history.describe_address(health.context.address)
-        if holder and health.running_nodes == [holder.name] and health.serving == "yes":
+        if holder and holder is find_node_with_ip(health.context) and health.serving == "yes":
             names = join_names(health.service_resources)
             yield "address", True, f"{holder.name} has {label} and runs {names}."
         if health.failover == "no" or not has_ec2_results:
@@ -464,13 +459,20 @@ def _list_passed_checks(
             # A node that cannot take over still passes if the cluster has no problem about it,
             # because an operator can exclude a node on purpose. The message then gives the reason.
             exclusion = health.readiness.node_reasons.get(node.instance_id)
-            status = exclusion or f"could take over {label}: the EC2 dry run succeeded"
+            could_run = get_reported_resource(health.context, node).could_run
+            ability = (
+                f"could run the service and get {label}" if could_run else f"could get {label}"
+            )
+            status = exclusion or f"{ability}: the EC2 dry run succeeded"
             if not any(problem.subject == node.instance_id for problem in cluster.problems):
                 yield "standby", True, f"{node.name} {status}."
-    for name in cluster.ips_without_service:
-        fact = f"No service is tied to {name}. That is valid, but only the IP is checked and moved."
-        advice = "To find a resource that may need the IP, run on a node: sudo eip-agent doctor"
-        yield "service", True, f"{fact} {advice}"
+    if any(health.failover == "yes" for health in cluster.addresses):
+        limit = "Quorum and fencing after a failure of the active node were not checked."
+        yield (
+            "takeover",
+            True,
+            f"{limit} To check their settings, run on a node: sudo eip-agent doctor",
+        )
     verified = "Membership is verified, so a clone of a node cannot get an address."
     unverified = "Membership is not verified yet, so any tagged instance can get an address."
     yield "members", True, verified if state.membership.members else unverified

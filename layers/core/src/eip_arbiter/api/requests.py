@@ -27,7 +27,7 @@ from eip_arbiter.decision.models import Address, ClusterState, Node
 from eip_arbiter.health.checker import FleetReader, HealthChecker
 from eip_arbiter.health.models import Ec2Reader
 from eip_arbiter.ports import Committed, Conflict, Store, StoreError
-from eip_arbiter.text import BREAK_GLASS_ADVICE, quote_untrusted, sanitize
+from eip_arbiter.text import MANUAL_MOVE_ADVICE, quote_untrusted, sanitize
 
 NAME_FORMAT = "at most 64 letters, digits, dots, dashes and underscores"
 """The description of `NAME_PATTERN` in error messages."""
@@ -114,7 +114,7 @@ class UnavailableError(RefusedError):
     """DynamoDB could not be read, and nothing was changed. A retry is safe."""
 
     def __init__(self, reason: str) -> None:
-        super().__init__(f"{reason}. {BREAK_GLASS_ADVICE}", RefusalCode.UNAVAILABLE)
+        super().__init__(f"{reason}. {MANUAL_MOVE_ADVICE}", RefusalCode.UNAVAILABLE)
         self.reason = reason
 
 
@@ -192,14 +192,6 @@ class Payload:
             default: The value to return if the field is missing. If None, the field is required.
         """
         return self._read_string(name, NAME_PATTERN, description, NAME_FORMAT, default)
-
-    def read_names(self, name: str) -> list[str]:
-        """Return a field that contains a list of strings, or an empty list if it is missing."""
-        value = self.event[name] if self.has_field(name) else []
-        if isinstance(value, list) and all(isinstance(item, str) for item in value):
-            return value
-        self._add_field_error(name, "a list of names")
-        return []
 
     @property
     def operator(self) -> str:
@@ -319,7 +311,7 @@ def load_cluster(store: Store, payload: Payload) -> ClusterState:
 
 
 def find_address(state: ClusterState, resource: str) -> Address:
-    """Return the floating IP that the named Pacemaker resource manages.
+    """Return the floating IP that follows the named Pacemaker resource.
 
     An empty `resource` selects a default. If the cluster has exactly one floating IP, the default
     is that IP. Otherwise, the default is the IP of the resource named `eip`.

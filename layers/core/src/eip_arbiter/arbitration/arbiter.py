@@ -14,7 +14,7 @@ Terms:
     incarnation: The number of one run of an agent. It is based on the start time in seconds.
         Reports are ordered by (incarnation, seq), where `seq` counts the reports of that run.
     reconciler: A separate Lambda function that checks every cluster once a minute.
-    claim: A node's request for an address, made when Pacemaker starts the service on the node.
+    claim: A node's report that Pacemaker starts or runs the resource that an address follows.
     grant: A committed decision that assigns an address to a node, which is called the holder.
     term: A counter of an address that increases with each grant.
     phase: MOVING from a grant until its move is confirmed, and SETTLED afterward.
@@ -62,6 +62,7 @@ from eip_arbiter.decision.models import (
     Change,
     ClusterState,
     FailoverRequest,
+    Grant,
     HistoryEntry,
     HistoryFacts,
     Keep,
@@ -353,7 +354,7 @@ class Arbiter:
             state: The state that the decision is based on.
             address: The address before the change.
             change: A `Grant` starts a move, and a `Resume` retries an unconfirmed move. An `Update`
-                changes only stored data, such as the replies to the nodes' claims.
+                changes only stored data, such as a failover request.
 
         Returns:
             The new state, or `state` itself if a concurrent write has superseded the decision.
@@ -382,17 +383,18 @@ class Arbiter:
             reason = "" if isinstance(change, Resume) else change.facts.reason
             # `address` is from before the change, so SETTLED means that its last move was
             # confirmed.
-            return self.execute_move(
-                outcome.state, address.resource, reason, check_first=address.phase is Phase.SETTLED
+            holder = state.nodes[updated.holder or ""]
+            is_in_place = address.interface_id == holder.interface_id or (
+                isinstance(change, Grant) and change.is_in_place
             )
-        if is_quiet:
-            replies = {instance: reply.reason for instance, reply in updated.replies.items()}
-            self.telemetry.info("Replies to nodes updated", replies=replies, **fields)
-            return outcome.state
+            check_first = is_in_place and address.phase is Phase.SETTLED
+            return self.execute_move(
+                outcome.state, address.resource, reason, check_first=check_first
+            )
         self.telemetry.info("Address state updated", step="update", **fields)
         if updated.split_brain_claimant and not address.split_brain_claimant:
             self.telemetry.count("SplitBrain", state.cluster_id)
-        return self.flush_outbox(outcome.state)
+        return outcome.state if is_quiet else self.flush_outbox(outcome.state)
 
     # Move and confirm: apply a committed grant in EC2, then record the result.
 
@@ -449,8 +451,10 @@ class Arbiter:
         details = history.describe_placement(state, confirmed)
         fields = build_log_fields(state, confirmed, address.rule, details)
         self.telemetry.info("Move confirmed", step="settled", **fields)
-        # Count and announce the move only if this invocation changed the association in EC2.
-        if result.called and confirmed.association_id != address.association_id:
+        # Count and announce the move only if this invocation changed the association in EC2, or
+        # found that the address had been moved to the new holder without the arbiter.
+        has_changed = result.called and confirmed.association_id != address.association_id
+        if has_changed or (not result.called and confirmed.interface_id != address.interface_id):
             self.telemetry.count("Moves", state.cluster_id)
             self.telemetry.count("MoveTime", state.cluster_id, self.clock() - started_ms)
             self.notifier.enqueue(

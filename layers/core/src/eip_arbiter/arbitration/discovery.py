@@ -592,9 +592,8 @@ def _list_mismatches(stored: Address, tag: Address) -> tuple[str, ...]:
 def _update_address(plan: SyncPlan, stored: Address, tag: Address) -> None:
     """Update a stored floating IP in the plan from `tag`, which is the same IP as EC2 shows it.
 
-    Changes to the route tables and to the start policy (whether the service must wait for the IP)
-    are always applied. The IP's location in EC2 is tracked only until the first grant, or when the
-    route tables change.
+    A change of the route tables is always applied. The IP's location in EC2 is tracked only until
+    the first grant, or when the route tables change.
     """
     located = replace(
         stored,
@@ -614,12 +613,6 @@ def _update_address(plan: SyncPlan, stored: Address, tag: Address) -> None:
     elif has_moved and not stored.rule:
         plan.addresses[stored.resource] = located
     plan.tag_errors += _list_mismatches(stored, tag)
-    if stored.require_address != tag.require_address:
-        address = replace(plan.addresses[stored.resource], require_address=tag.require_address)
-        policy = "waits for it" if tag.require_address else "may start without it"
-        plan.record(
-            TagChange.START_POLICY_CHANGED, address, f"has a new start policy: its service {policy}"
-        )
 
 
 def _add_address(

@@ -18,7 +18,7 @@ from eip_contract.envelope import (
     parse_instance_state,
     parse_url_request,
 )
-from eip_contract.report import OUTAGE_GRACE_MS, NodeReport, ReportRejected
+from eip_contract.report import NodeReport, ReportRejected
 
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.arbitration.ratelimit import ReportLimiter
@@ -29,6 +29,8 @@ URL_SOURCE = "the function URL"
 """The event source that is logged for a rejected request to the function URL."""
 OUTAGE_CHECK_MS = 7_000
 """The time that an invocation must have left for an outage check, in case a delivery times out."""
+NEW_CLAIM_MS = 15_000
+"""How long a claim is spared the outage check. A normal failover takes less time."""
 
 
 class ArbitrationHandler:
@@ -135,9 +137,9 @@ class ArbitrationHandler:
 
 
 def _has_new_claim(report: NodeReport) -> bool:
-    """Return True if the node has just begun to wait for an IP, so a delay would slow its start."""
+    """Return True if the node has just begun to wait for an IP, which a delay would prolong."""
     awaited = (status for name, status in report.resources.items() if name in report.pending_claims)
-    return any(status.for_ms < OUTAGE_GRACE_MS for status in awaited)
+    return any(status.for_ms < NEW_CLAIM_MS for status in awaited)
 
 
 def build_error_response(rejection: ReportRejected) -> dict[str, Any]:

@@ -91,10 +91,10 @@ class Mover:
         Args:
             state: The cluster's state, which contains the committed grant.
             address: The address to move.
-            check_first: If the state already shows the address on the holder, verify the location
-                in EC2 and skip the move, because EC2 might charge for a remap. Pass False if the
-                previous move was never confirmed. The verification is unreliable in that case: the
-                previous call could still take effect, and Describe results can be out of date.
+            check_first: Look the address up in EC2, and skip the move if the holder already has it,
+                because EC2 might charge for a remap. Pass False if the previous move was never
+                confirmed. The lookup is unreliable in that case: the previous call could still
+                take effect, and Describe results can be out of date.
 
         Raises:
             Ec2Error: The holder cannot receive the address, an EC2 call failed, or there is not
@@ -105,10 +105,7 @@ class Mover:
         if problem:
             raise Ec2Error("NoPrivateAddress", f"{node.name} {problem}", FailureKind.NOT_SENT)
         private_ip = node.private_ip(address.private_ip_index)
-        is_on_holder = address.interface_id == node.interface_id
-        current = (
-            self._verify_location(address, private_ip) if check_first and is_on_holder else None
-        )
+        current = self._verify_location(address, node, private_ip) if check_first else None
         if current:
             return MoveResult(current, called=False)
         self._check_time_left(address)
@@ -221,8 +218,8 @@ class Mover:
                 error.kind = FailureKind.NOT_SENT
             raise
 
-    def _verify_location(self, address: Address, private_ip: str) -> Association | None:
-        """Return the association if EC2 has the address on its stored interface and `private_ip`.
+    def _verify_location(self, address: Address, node: Node, private_ip: str) -> Association | None:
+        """Return the association if EC2 has the address on the node's interface and `private_ip`.
 
         The result is None otherwise. Describe results can be out of date, so a lookup that shows
         another location is repeated once if there is enough time.
@@ -231,7 +228,7 @@ class Mover:
         for _ in range(2):
             actual = self._locate(address, delay_ms)
             if actual and (actual.interface_id, actual.private_ip) == (
-                address.interface_id,
+                node.interface_id,
                 private_ip,
             ):
                 return actual

@@ -28,15 +28,7 @@ from dataclasses import MISSING, fields, replace
 from typing import Any, Generic, NamedTuple, TypeVar
 
 from eip_contract import state as key
-from eip_contract.reply import Reply
-from eip_contract.report import (
-    SCHEMA_VERSION,
-    Duplicate,
-    MissingService,
-    ReasonCode,
-    RequestProgress,
-    ResourceState,
-)
+from eip_contract.report import SCHEMA_VERSION, RequestProgress, ResourceState
 from eip_contract.service import ServiceInstance, ServiceStatus
 from eip_contract.state import to_attribute
 
@@ -65,30 +57,12 @@ OUTBOX = "x"
 version. The attribute does not exist until the first entry is written."""
 HAS_OUTAGE = "ou"
 """The key of `ClusterState.has_outage`, which is written without incrementing the version."""
-RESOURCE_STATES = "k"
-"""In a report's record, the key of the required `ResourceState` fields, by resource name."""
-RESOURCE_DETAILS = key.RESOURCE_DETAILS
-"""In a report's record, the key of the optional `ResourceState` fields, by resource name."""
-REASON_CODES = key.REASON_CODES
-"""In a report's record, the key of `ResourceState.reason_code`, by resource name."""
-MISSING_SERVICES = "ms"
-"""In a report's record, the key of `ResourceState.missing_service`, by resource name."""
+GAPS = "g"
+"""The key of `ClusterState.gap_ended_at_ms`, which is written together with a report."""
+RECEIVED_AT = "t"
+"""In a report's record, the key of `LastReport.received_at_ms`."""
 REGION_PLACEHOLDER = "~"
 """Replaces the table's Region in a node's stored zone, so that "eu-central-1a" takes two bytes."""
-REASON_SUBJECTS = "rs"
-"""In a report's record, the key of `ResourceState.reason_subject`, by resource name."""
-STARTS_BEFORE_PROMOTION = "bp"
-"""In a report's record, the key of the resources with `ResourceState.starts_before_promotion`."""
-LACKS_MERGE_SETTINGS = "lm"
-"""In a report's record, the key of the resources with `ResourceState.lacks_merge_settings`."""
-DUPLICATES = "du"
-"""In a report's record, the key of `ResourceState.duplicate`, by resource name."""
-INHERITS_BLOCK = "ib"
-"""In a report's record, the key of `ResourceState.inherits_block`, by resource name."""
-SERVICES = "sv"
-"""In a report's record, the key of `ResourceState.service`, by resource name."""
-NEVER_STARTED = "ns"
-"""In a report's record, the key of the resources with `ResourceState.never_started`."""
 
 T = TypeVar("T")
 
@@ -179,7 +153,7 @@ NODE = Codec(
     zone="z",
     registered_incarnation="ri",
 )
-# Both lists are stored as words in one string, which is smaller. An instance is "n1" if it is
+# The lists are stored as words in one string, which is smaller. An instance is "n1" if it is
 # running, and otherwise has the form "n1:stopping:nginx". Valid names contain neither separator.
 _SERVICE = Codec(
     ServiceStatus,
@@ -191,33 +165,48 @@ _SERVICE = Codec(
             for each in instances
         ),
     ),
+    active_on=Key("a", lambda raw: tuple(raw.split()), " ".join),
     resources=Key("r", lambda raw: tuple(raw.split()), " ".join),
     interrupted_for_ms="f",
     is_recovering="b",
     is_disabled="d",
+)
+_RESOURCE = Codec(
+    ResourceState,
+    state="s",
+    for_ms="f",
+    group="g",
+    service=Key("v", _SERVICE.decode, _SERVICE.encode),
+    could_run="c",
+    failed_resource="r",
+    is_missing="m",
+    is_presumed_stopped="p",
 )
 _REPORT = Codec(
     LastReport,
     incarnation=key.INCARNATION,
     seq=key.SEQ,
     node_name=key.NODE_NAME,
-    received_at_ms="t",
+    received_at_ms=RECEIVED_AT,
     delay_ms=key.DELAY,
+    age_ms="g",
     next_report_within_ms="w",
-    pacemaker_state=key.PACEMAKER_STATE,
+    pacemaker_state="p",
     quorate="q",
     quorum_mode="qm",
     members="m",
+    resources=Key(
+        "k",
+        lambda raw: {name: _RESOURCE.decode(record) for name, record in raw.items()},
+        lambda resources: {name: _RESOURCE.encode(each) for name, each in resources.items()},
+    ),
     suspects="u",
     pending_claims="a",
     health_failures="f",
     public_ips="ips",
-    is_uninstalled="lf",
     agent_version="v",
-    unconfigured="uc",
     fencing="fe",
-    peers_without_aws="pw",
-    externally_managed=key.EXTERNALLY_MANAGED,
+    externally_managed="fo",
     request=Key("o", lambda raw: RequestProgress(*raw), _encode_progress),
 )
 _FAILOVER_REQUEST = Codec(
@@ -227,6 +216,7 @@ _FAILOVER_REQUEST = Codec(
     force=key.REQUEST_FORCE,
     issued_at_ms="at",
     until_ms=key.REQUEST_UNTIL,
+    is_failback="b",
 )
 _ADDRESS = Codec(
     Address,
@@ -239,7 +229,6 @@ _ADDRESS = Codec(
         lambda raw: None if raw == key.NO_PRIVATE_IP else raw,
         lambda index: key.NO_PRIVATE_IP if index is None else index,
     ),
-    require_address="w",
     holder=key.HOLDER,
     term=Key(key.TERM, always=True),
     phase=Key(key.PHASE, Phase, lambda phase: phase.value, always=True),
@@ -251,18 +240,14 @@ _ADDRESS = Codec(
     rule="r",
     request=Key(key.REQUEST, _FAILOVER_REQUEST.decode, _FAILOVER_REQUEST.encode),
     ended_requests="eo",
-    replies=Key(
-        key.REPLIES,
-        lambda raw: {instance: Reply(*raw[instance]) for instance in raw},
-        lambda replies: {instance: list(reply) for instance, reply in replies.items()},
-    ),
+    split_brain_claimant=key.CLAIMANT,
     granted_at_ms="g",
     consecutive_failovers="n",
     false_drift_count="dn",
     denied_term="no",
     resume_count="rs",
     throttled="tu",
-    target_stopped=key.TARGET_STOPPED,
+    target_stopped="ts",
     discovered_at_ms="fa",
     is_foreign="fo",
     is_location_assumed="la",
@@ -308,6 +293,7 @@ def decode_state(cluster_id: str, item: Mapping[str, Any], region: str = "") -> 
         outbox=tuple(sorted(outbox, key=lambda entry: entry.version)),
         tombstones=dict(tombstones),
         has_outage=HAS_OUTAGE in item,
+        gap_ended_at_ms=item.get(GAPS, {}),
     )
 
 
@@ -318,42 +304,11 @@ def _decode_node(instance_id: str, item: Mapping[str, Any], region: str) -> Node
     node = NODE.decode(
         item[key.NODES][instance_id],
         instance_id=instance_id,
-        report=None if report is None else _decode_report(report),
+        report=None if report is None else _REPORT.decode(report),
         challenge_since_ms=item[CHALLENGES].get(instance_id),
         ec2_event=None if event is None else INSTANCE_EVENT.decode(event),
     )
     return replace(node, zone=node.zone.replace(REGION_PLACEHOLDER, region))
-
-
-def _decode_report(record: Mapping[str, Any]) -> LastReport:
-    """Build a report from its record.
-
-    The fields of each resource are spread over several maps in the record, such as
-    `RESOURCE_STATES` and `RESOURCE_DETAILS`, and over the list `STARTS_BEFORE_PROMOTION`.
-    """
-    details = record.get(RESOURCE_DETAILS, {})
-    codes = {name: ReasonCode(code) for name, code in record.get(REASON_CODES, {}).items()}
-    resources = {}
-    for name, (state, for_ms) in record[RESOURCE_STATES].items():
-        status = ResourceState(state, for_ms, *details.get(name, ()))
-        values = record.get(MISSING_SERVICES, {}).get(name)
-        missing = MissingService(*values) if values else None
-        values = record.get(DUPLICATES, {}).get(name)
-        duplicate = Duplicate(*values) if values else None
-        service = record.get(SERVICES, {}).get(name)
-        resources[name] = replace(
-            status,
-            reason_code=codes.get(name),
-            reason_subject=record.get(REASON_SUBJECTS, {}).get(name, ""),
-            missing_service=missing,
-            service=None if service is None else _SERVICE.decode(service),
-            never_started=name in record.get(NEVER_STARTED, ()),
-            starts_before_promotion=name in record.get(STARTS_BEFORE_PROMOTION, ()),
-            duplicate=duplicate and duplicate._replace(nodes=tuple(duplicate.nodes)),
-            lacks_merge_settings=name in record.get(LACKS_MERGE_SETTINGS, ()),
-            inherits_block=record.get(INHERITS_BLOCK, {}).get(name, ""),
-        )
-    return _REPORT.decode(record, resources=resources)
 
 
 def _decode_outbox_entry(cluster_id: str, version: int, record: Mapping[str, Any]) -> HistoryEntry:
@@ -413,43 +368,8 @@ def _encode_tombstones(tombstones: Mapping[str, Tombstone]) -> dict[str, Any]:
 
 
 def encode_report(report: LastReport) -> dict[str, Any]:
-    """Return the record that stores a node's report, omitting optional maps that are empty."""
-    record = _REPORT.encode(report)
-    resources = report.resources.items()
-    record[RESOURCE_STATES] = {name: [status.state, status.for_ms] for name, status in resources}
-    details = {name: values for name, status in resources if (values := _encode_details(status))}
-    codes = {name: status.reason_code.value for name, status in resources if status.reason_code}
-    missing = {name: list(part) for name, status in resources if (part := status.missing_service)}
-    if subjects := {name: each.reason_subject for name, each in resources if each.reason_subject}:
-        record[REASON_SUBJECTS] = subjects
-    if unordered := [name for name, status in resources if status.starts_before_promotion]:
-        record[STARTS_BEFORE_PROMOTION] = unordered
-    for name, status in resources:
-        if duplicate := status.duplicate:
-            values = [duplicate.resource, list(duplicate.nodes), duplicate.is_blocked]
-            record.setdefault(DUPLICATES, {})[name] = values
-        if status.service:
-            record.setdefault(SERVICES, {})[name] = _SERVICE.encode(status.service)
-        if status.never_started:
-            record.setdefault(NEVER_STARTED, []).append(name)
-        if status.lacks_merge_settings:
-            record.setdefault(LACKS_MERGE_SETTINGS, []).append(name)
-        if status.inherits_block:
-            record.setdefault(INHERITS_BLOCK, {})[name] = status.inherits_block
-    optional = {RESOURCE_DETAILS: details, REASON_CODES: codes, MISSING_SERVICES: missing}
-    return record | {name: value for name, value in optional.items() if value}
-
-
-def _encode_details(status: ResourceState) -> list[Any]:
-    """Return a resource's optional fields as a list, without trailing default values.
-
-    The order must match the fields of `ResourceState`, because the list is decoded by position.
-    """
-    values = [status.could_run, status.next_node, status.reason, status.claim, status.group]
-    # None and "" are the default values of these fields.
-    while values and values[-1] in (None, ""):
-        values.pop()
-    return values
+    """Return the record that stores a node's report."""
+    return _REPORT.encode(report)
 
 
 def encode_state_for_nodes(state: ClusterState) -> dict[str, Any]:

@@ -44,6 +44,7 @@ from eip_contract.report import SCHEMA_VERSION, NodeReport
 
 from eip_arbiter.aws import codec
 from eip_arbiter.aws.codec import Changes
+from eip_arbiter.decision.liveness import MAX_REPORT_GAP_MS, record_gap
 from eip_arbiter.decision.models import (
     Address,
     ClusterState,
@@ -309,7 +310,9 @@ class DynamoDbStore(Table):
     ) -> Committed | StaleReport | Unregistered:
         """Store a registered node's report, if the report is newer than the node's previous report.
 
-        The write returns the cluster's state, so a routine report costs only this one call.
+        The write returns the cluster's state, so a routine report costs only this one call. A
+        challenger's report after a gap needs a second call, which also records the gap.
+
         `late_ms` is how long the report was in transit.
         """
         instance_id = report.instance_id
@@ -322,11 +325,32 @@ class DynamoDbStore(Table):
         changes = record | {challenge_path: start_time if report.opens_challenge else None}
         is_newer = [_newer_report_condition(report, name) for name in (key.REPORTS, key.TOMBSTONES)]
         conditions = [_exists(key.NODES, instance_id), *is_newer]
-        # If the item already contains `record`, an earlier attempt of this write stored it. Another
-        # delivery of the same report does not match, because its time of receipt differs.
-        item, is_applied, _ = self._update_item(
-            report.cluster_id, changes, conditions, lambda item: _has_values(item, record)
+
+        def update(*extra_conditions: Expression) -> UpdateResult:
+            # If the item already contains `record`, an earlier attempt of this write stored it.
+            # Another delivery of the report does not match, because its time of receipt differs.
+            return self._update_item(
+                report.cluster_id,
+                changes,
+                [*conditions, *extra_conditions],
+                lambda item: _has_values(item, record),
+            )
+
+        # The gap must be stored in the same write as the report. Otherwise a concurrent invocation
+        # could see the report without the gap, and count the gap as the holder's silence.
+        received_path = (key.REPORTS, instance_id, codec.RECEIVED_AT)
+        earliest_ms = received_at_ms - MAX_REPORT_GAP_MS
+        has_no_gap = Expression(
+            "(attribute_not_exists({}) OR {} >= {})", challenge_path, received_path, earliest_ms
         )
+        item, is_applied, _ = update(has_no_gap) if report.opens_challenge else update()
+        has_gap = (
+            _get_nested(item, *challenge_path) and _get_nested(item, *received_path) < earliest_ms
+        )
+        if report.opens_challenge and has_gap and not is_applied:
+            state = codec.decode_state(report.cluster_id, item, self._region)
+            changes[codec.GAPS,] = record_gap(state, instance_id, received_at_ms) or None
+            item, is_applied, _ = update()
         if is_applied:
             return Committed(codec.decode_state(report.cluster_id, item, self._region))
         # A condition failed, so either the node is not registered or the report is not newer.

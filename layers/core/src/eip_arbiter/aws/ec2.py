@@ -32,10 +32,8 @@ from eip_arbiter.aws.tags import (
     TAG_CLUSTER,
     TAG_INTERFACE,
     TAG_PRIVATE_IP_INDEX,
-    TAG_REQUIRE_ADDRESS,
     TAG_RESOURCE,
     TAG_STACK,
-    read_boolean,
     read_integer,
     read_name,
     read_private_ips,
@@ -411,7 +409,6 @@ def _parse_address(elastic_ip: AddressTypeDef, stack: str) -> Address:
         allocation_id=elastic_ip["AllocationId"],
         ip=_get_public_ip(elastic_ip),
         private_ip_index=read_integer(tags, TAG_PRIVATE_IP_INDEX),
-        require_address=read_boolean(tags, TAG_REQUIRE_ADDRESS),
         # If the IP has no stack tag, the advice is the command that adds the tag.
         stack_tag_advice="" if TAG_STACK in tags else f"{command} Key={TAG_STACK},Value={stack}",
         tag_errors=validate_stack_tag(tags, stack) or validate_address_tags(tags),

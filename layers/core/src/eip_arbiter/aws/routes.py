@@ -37,10 +37,8 @@ from eip_arbiter.aws.clients import call_dry_run, call_once, call_paginated
 from eip_arbiter.aws.tags import (
     DEFAULT_RESOURCE,
     INVALID_NAME,
-    TAG_REQUIRE_ADDRESS,
     TAG_RESOURCE,
     TAG_STACK,
-    read_boolean,
     read_name,
     tags_to_dict,
     validate_address_tags,
@@ -76,7 +74,7 @@ MAX_PARALLEL_CALLS = 50
 MISSING_ROUTE_CODES = ("InvalidParameterValue", "InvalidRoute.NotFound")
 """The error codes of ReplaceRoute for a missing route. The first code also has other causes."""
 
-_OPTION_KEYS = (TAG_RESOURCE, TAG_REQUIRE_ADDRESS, TAG_STACK)
+_OPTION_KEYS = (TAG_RESOURCE, TAG_STACK)
 """The Elastic IP tags that are also valid as options in a route tag."""
 _DESTINATION_KEYS = ("DestinationCidrBlock", "DestinationIpv6CidrBlock", "DestinationPrefixListId")
 """The fields in which EC2 can return a route's destination."""
@@ -124,11 +122,6 @@ class RouteTag:
     def resource(self) -> str:
         """Return the name of the overlay IP's Pacemaker resource."""
         return self.options.get(TAG_RESOURCE) or DEFAULT_RESOURCE
-
-    @property
-    def require_address(self) -> bool:
-        """Return True if the service must wait to start until the routes point to its node."""
-        return read_boolean(self.options, TAG_REQUIRE_ADDRESS)
 
     def validate(self, destination: str) -> str:
         """Describe the errors in the tag's destination and options, or return "" if there are none.
@@ -231,7 +224,6 @@ class OverlayIp:
             ip=self.routes.destination.partition("/")[0],
             kind=ROUTE_KIND,
             private_ip_index=None,
-            require_address=tag.require_address,
             tag_errors=error,
             stack_tag_advice="" if TAG_STACK in tag.options else advice,
             association_id=association.association_id if association else None,

@@ -23,24 +23,18 @@ TAG_CLUSTER = ports.TAG_CLUSTER
 TAG_STACK = "eip-arbiter:stack"
 """The name of the only CloudFormation stack that may move a floating IP."""
 TAG_RESOURCE = "eip-arbiter:resource"
-"""The name of a floating IP's Pacemaker resource."""
+"""The name of the Pacemaker resource that a floating IP follows."""
 TAG_INTERFACE = "eip-arbiter:interface"
 """The ID of the instance's network interface that receives floating IPs."""
 TAG_PRIVATE_IP_INDEX = "eip-arbiter:private-ip-index"
 """The index of an Elastic IP's entry in `Node.private_ips`. By default, 0 is the primary IP."""
 PRIVATE_IP_TAG_PREFIX = ports.TAG_PRIVATE_IP_PREFIX
 """Followed by a resource name: the instance's private IP that the resource's Elastic IP maps to."""
-TAG_REQUIRE_ADDRESS = "eip-arbiter:require-address"
-"""Whether the service must wait to start until EC2 has moved the floating IP."""
 DEFAULT_RESOURCE = "eip"
 """The Pacemaker resource of a floating IP that has no `TAG_RESOURCE`."""
 INVALID_NAME = "(invalid)"
 """Replaces an invalid name from a tag, so that the tag's text reaches no message or command."""
 
-_TRUE_VALUES = ("true", "yes", "1")
-"""The lowercase tag values that mean true."""
-_FALSE_VALUES = ("false", "no", "0", "")
-"""The lowercase tag values that mean false."""
 _MAX_INTEGER_DIGITS = 6
 """The most digits in a numeric tag, which is more than any index needs."""
 
@@ -59,11 +53,6 @@ def read_integer(tags: Mapping[str, str], key: str) -> int:
     """Return a tag's value as a non-negative integer, or 0 if the tag is missing or invalid."""
     value = tags.get(key, "")
     return int(value) if _is_valid_integer(value) else 0
-
-
-def read_boolean(tags: Mapping[str, str], key: str) -> bool:
-    """Return True if a tag is set to true. A missing or invalid value counts as false."""
-    return tags.get(key, "").lower() in _TRUE_VALUES
 
 
 def read_private_ips(tags: Mapping[str, str]) -> dict[str, str]:
@@ -116,8 +105,6 @@ def validate_address_tags(tags: Mapping[str, str]) -> str:
         errors[TAG_PRIVATE_IP_INDEX] = "which is not an integer from 0 to 999999"
     if not NAME_PATTERN.match(tags.get(TAG_RESOURCE) or DEFAULT_RESOURCE):
         errors[TAG_RESOURCE] = "which is not a valid resource name"
-    if not _is_valid_boolean(tags.get(TAG_REQUIRE_ADDRESS, "")):
-        errors[TAG_REQUIRE_ADDRESS] = "which is neither true nor false"
     return _format_errors(tags, errors)
 
 
@@ -131,11 +118,6 @@ def validate_stack_tag(tags: Mapping[str, str], stack: str) -> str:
 def _is_valid_integer(value: str) -> bool:
     """Return True if the value consists of ASCII digits only and is not too long."""
     return value.isascii() and value.isdecimal() and len(value) <= _MAX_INTEGER_DIGITS
-
-
-def _is_valid_boolean(value: str) -> bool:
-    """Return True if the value is an accepted spelling of true or false."""
-    return value.lower() in (_TRUE_VALUES + _FALSE_VALUES)
 
 
 def _format_errors(tags: Mapping[str, str], errors: Mapping[str, str]) -> str:

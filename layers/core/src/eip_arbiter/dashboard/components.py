@@ -27,11 +27,7 @@ from eip_arbiter.health.models import (
     WARNING,
     Problem,
 )
-from eip_arbiter.health.move_warnings import (
-    MoveWarning,
-    list_move_warnings,
-    list_power_off_warnings,
-)
+from eip_arbiter.health.move_warnings import MoveWarning, list_power_off_warnings
 from eip_arbiter.health.outages import describe_switchover_blocker
 
 SEVERITY_CLASSES = {CRITICAL: "bad", WARNING: "warn", INFO: "dim", None: "good"}
@@ -142,9 +138,7 @@ class Buttons:
         """Build a link to a page of a cluster, or to the overview if `page_id` is empty."""
         return _render_button(label, "link", {"cluster": page_id}, endpoint=self.widget_arn)
 
-    def render_for_problem(
-        self, problem: Problem, move_warnings: Sequence[MoveWarning] = ()
-    ) -> list[Element]:
+    def render_for_problem(self, problem: Problem) -> list[Element]:
         """Build the buttons that fix and silence a problem, omitting any that do not apply."""
         requests = [problem.remediation] if problem.remediation["action"] in _ACTION_TEXTS else []
         # A silence suppresses alerts, so the kinds of problems that are never alerted get no
@@ -158,7 +152,6 @@ class Buttons:
                 problem.cluster,
                 request,
                 problem.full_message if "target" in request else problem.message,
-                move_warnings=move_warnings,
             )
             for request in requests
         ]
@@ -181,7 +174,7 @@ class Buttons:
             "active_node": context.node_name(context.address.holder),
             "target": target.instance_id,
         }
-        warnings = [*list_move_warnings(context), *list_power_off_warnings(context)]
+        warnings = list_power_off_warnings(context)
         return self.render_action(context.state.cluster_id, request, status, target_name, warnings)
 
     def render_action(

@@ -46,7 +46,7 @@ from eip_arbiter.health.models import (
 from eip_arbiter.health.problems import AddressHealth
 from eip_arbiter.ports import StoreError, Telemetry
 from eip_arbiter.text import (
-    BREAK_GLASS_ADVICE,
+    MANUAL_MOVE_ADVICE,
     format_age,
     format_deadline,
     format_duration,
@@ -76,8 +76,8 @@ OVERVIEW_COLUMNS = {"State": "80px", "Cluster": "11%", "Address": "122px", "Acti
 """The title and CSS width of each column in the overview table."""
 OVERVIEW_COLUMNS |= {"Since": "102px", "Failover": "118px", "24 hours": "122px", "Problem": "auto"}
 FAILOVER_LABELS = {
-    "yes": ("good", "would work"),
-    "no": ("bad", "would not work"),
+    "yes": ("good", "ready"),
+    "no": ("bad", "not ready"),
     "unknown": ("warn", "unknown"),
 }
 """The CSS color class and the label for each value of `AddressHealth.failover`."""
@@ -166,7 +166,7 @@ class Dashboard:
                 element("h2", "The state of the clusters cannot be read"),
                 element("p", str(error), class_="bad"),
                 element("p", "Floating IPs stay where they are, and services keep running."),
-                element("p", BREAK_GLASS_ADVICE),
+                element("p", MANUAL_MOVE_ADVICE),
                 buttons.render_link("Refresh"),
             ]
         return render_frame(*content, dark=widget_context.get("theme") == "dark")
@@ -434,7 +434,7 @@ def _render_problem(problem: Problem, cluster: ClusterHealth, buttons: Buttons) 
     command = element("p", element("code", problem.command))
     body = element("div", headline, element("p", problem.details), *effects, command, class_="body")
     color = SEVERITY_CLASSES[problem.severity]
-    actions = buttons.render_for_problem(problem, cluster.move_warnings)
+    actions = buttons.render_for_problem(problem)
     return element("div", body, *actions, class_=f"problem {color}")
 
 
@@ -671,7 +671,7 @@ def _find_move_stages(
             # `late_ms` is how long the report was in transit.
             sent_at_ms = report["received_at_ms"] - report["late_ms"]
             if instance_id == address.holder:
-                yield sent_at_ms, f"{report['node']} requested the IP"
+                yield sent_at_ms, f"{report['node']} reported the service"
             else:
                 yield sent_at_ms, f"last report from {report['node']}"
     yield grant.at_ms, "move approved"
@@ -682,7 +682,5 @@ def _find_move_stages(
         reported = readiness.get_reported_resource(context, holder)
         # `for_ms` is how long the resource had been in its state when the report was sent.
         started_at_ms = holder.report.sent_at_ms - reported.for_ms
-        if reported.state == "started" and started_at_ms >= grant.at_ms:
-            label = f"{address.resource} started on {holder.name}"
-            # The timeline never shows the start of the resource before the move of the IP.
-            yield max(started_at_ms, address.changed_at_ms), label
+        if reported.state == "started":
+            yield started_at_ms, f"{address.resource} started on {holder.name}"

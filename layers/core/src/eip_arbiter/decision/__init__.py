@@ -6,7 +6,8 @@ pass in everything, and they store and apply the result.
 - `models` defines the cluster state and the types of decisions.
 - `rules` is the ordered table of rules. Start reading there.
 - `context` and `liveness` derive the facts that the rules test.
-- `replies` determines the reply to each node that waits for an IP.
+- `witness` finds out from a node's peers whether the node runs a resource.
+- `split_brain` records when a split-brain begins and ends.
 - `transition` applies a decision to an address and checks the invariants.
 - `membership` tracks which instances belong to the cluster.
 """
@@ -15,8 +16,8 @@ from __future__ import annotations
 
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import ClusterState, Decision, Keep, Policy
-from eip_arbiter.decision.replies import update_replies
 from eip_arbiter.decision.rules import RULES, evaluate_rules
+from eip_arbiter.decision.split_brain import record_split_brain
 
 __all__ = ["decide"]
 
@@ -31,11 +32,9 @@ def decide(state: ClusterState, resource: str, policy: Policy, now_ms: int) -> D
         now_ms: The arbiter's current time, in milliseconds since the epoch.
 
     Returns:
-        The decision of the first rule that applies, with one exception. The arbiter stores a reply
-            (proceed, wait or give up) for each node that is waiting for the IP. If the rule returns
-            `Keep` and one of those replies has to change, the result is an `Update` instead.
+        The decision of the first rule that applies, with one exception. If the rule returns `Keep`
+            and a split-brain has begun or ended, the result is an `Update` that records this.
     """
     context = RuleContext(state, state.addresses[resource], policy, now_ms)
     decision = evaluate_rules(RULES, context)
-    # `Keep` writes nothing, so it has to become an `Update` if there are new replies to store.
-    return update_replies(context, decision) if isinstance(decision, Keep) else decision
+    return record_split_brain(context, decision) if isinstance(decision, Keep) else decision

@@ -5,12 +5,14 @@
 Terms:
 
 - The *holder* is the node that the IP is *granted* to. During a move, it is the move's target.
-- A *claim* is a healthy node's report that Pacemaker is starting or running the IP's resource
+- A *claim* is a node's report that Pacemaker is starting or running the IP's resource
   there. A *claimant* is a node other than the holder that claims the IP.
 - A report is *fresh* until the node's next report is long overdue. Only fresh claims count, because
   otherwise the last claim of a node that gave up or died would remain in effect.
 - A *challenge* opens when another node claims the IP or *suspects* the holder, which means that it
   has lost contact with the holder. The holder *responds* by claiming the IP again.
+- A *witness* is a confirmed member whose Pacemaker shows the resource on another member. See the
+  `witness` module.
 - A *failover request* is an operator's preference for one target node.
 - A *joining* node reports that it has been in a Corosync membership with a member of the cluster,
   but no member has confirmed that yet.
@@ -26,6 +28,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 from functools import cached_property
+
+from eip_contract.fencing import DOWN, UNCLEAN_STATES
+from eip_contract.service import DISABLED, RUNNING
 
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.models import (
@@ -43,6 +48,7 @@ from eip_arbiter.decision.models import (
     get_report_versions,
     list_targets,
 )
+from eip_arbiter.decision.witness import Testimony, find_testimony
 from eip_arbiter.text import format_age
 
 
@@ -248,7 +254,7 @@ class RuleContext:
         return self.cannot_start_reason(node) or self.ineligible_reason(node) or failure
 
     def cannot_start_reason(self, node: Node) -> str | None:
-        """Return `unavailable_reason`, but accept red health if the forecast shows it is tolerated.
+        """Return `unavailable_reason`, but accept red health if Pacemaker would tolerate it.
 
         This depends on a prediction, so no rule that grants an IP may use it.
         """
@@ -281,16 +287,114 @@ class RuleContext:
 
         Such a report is said to *release* the IP. Return None if there is no holder or if its last
         report is not a release.
-
-        A red holder that still runs the IP's resource does not release the IP to another red node.
-        That node could lack the same part of the service, and the IP would move back and forth.
         """
-        own, claimant = self._holder_report, self.best_claimant
-        is_started = self.holder and self.resource_state(self.holder) == "started"
-        is_claimant_red = claimant and claimant.report and claimant.report.health_failures
-        if is_claimant_red and is_started and own and own.pacemaker_state != "offline":
-            return None
         return liveness.release_reason(self.holder, self.address.resource) if self.holder else None
+
+    @cached_property
+    def holder_testimony(self) -> Testimony | None:
+        """Return a witness's evidence that the holder runs the resource, or None."""
+        if self.holder is None:
+            return None
+        return find_testimony(self.state, self.holder, self.address.resource, self.now_ms)
+
+    @cached_property
+    def witnessed_claim(self) -> Testimony | None:
+        """Return a witness's evidence that lets another node take the IP without its own claim.
+
+        The holder must have given up the IP, and no witness may see the holder run the resource.
+        If several nodes qualify, the first by name is chosen, so all IPs of a group choose alike.
+        """
+        if self.holder is None or self.best_claimant or self.holder_testimony:
+            return None
+        for node in sorted(self.state.nodes.values(), key=lambda node: node.name):
+            if node is self.holder or self.ineligible_reason(node):
+                continue
+            testimony = find_testimony(self.state, node, self.address.resource, self.now_ms)
+            # An older observation could show the node from which the IP has just moved.
+            is_new = testimony and testimony.observed_after_ms > self.address.changed_at_ms
+            if testimony and is_new and self._is_holder_gone(self.holder, testimony.witness):
+                return testimony
+        return None
+
+    def _is_holder_gone(self, holder: Node, witness: Node) -> bool:
+        """Return True if the holder has released the IP, is shutting down, or is silent."""
+        if self.holder_release_reason or liveness.shutdown_state(holder):
+            return True
+        # A holder in another partition might be serving. Its silence then counts only during the
+        # witness's challenge, because gaps in other reports are not recorded.
+        is_challenging = self._challenge_start_ms(witness) is not None
+        is_silence_known = is_challenging or liveness.can_reach(witness, holder)
+        return is_silence_known and self.is_holder_silent(witness)
+
+    def has_fenced_holder(self, claimant: Node) -> bool:
+        """Return True if both nodes' reports show that the claimant has won the race to fence.
+
+        The claimant shows the holder as offline and clean, while the holder is still trying to
+        fence the claimant. The holder's part excludes mutual fencing, in which the IP would move
+        back and forth, and a false report by a claimant that the holder can still reach.
+        """
+        report, holder_report = claimant.report, self._holder_report
+        if not report or not holder_report or self._is_joining(claimant):
+            return False
+        return (
+            report.fencing.get(holder_report.node_name) == DOWN
+            and holder_report.fencing.get(report.node_name) in UNCLEAN_STATES
+        )
+
+    def is_in_split_brain(self, claimant: Node) -> bool:
+        """Return True if the claimant and the holder are partitioned, or both run the resource.
+
+        Otherwise two claims mean only that the holder's report is a moment behind a planned move.
+        """
+        holder = self.holder
+        if holder is None:
+            return False
+        is_connected = liveness.can_reach(claimant, holder) and liveness.can_reach(holder, claimant)
+        return not is_connected or any(
+            {holder.name, claimant.name}
+            <= set(liveness.get_active_nodes(node, self.address.resource))
+            for node in (holder, claimant)
+        )
+
+    def is_in_metadata(self, node: Node) -> bool | None:
+        """Return whether the node's instance metadata shows the IP, or None if that is unknown.
+
+        Metadata lags behind a move, so a report from soon after the last move proves nothing.
+        Metadata never shows an overlay IP.
+        """
+        report, address = node.report, self.address
+        if report is None or report.public_ips is None or address.private_ip_index is None:
+            return None
+        if report.sent_at_ms - address.changed_at_ms <= self.drift_grace_ms:
+            return None
+        return address.ip in report.public_ips
+
+    @property
+    def trusted_claimants(self) -> tuple[Node, ...]:
+        """Return the eligible claimants whose own reports may overrule a holder that responds.
+
+        A joining node is excluded, because any instance could send its reports.
+        """
+        members = (node for node in self.claimants if not self._is_joining(node))
+        return tuple(node for node in members if not self.ineligible_reason(node))
+
+    @property
+    def claimant_with_ip(self) -> Node | None:
+        """Return a trusted claimant whose instance metadata shows the IP, or None."""
+        return next(filter(self.is_in_metadata, self.trusted_claimants), None)
+
+    @property
+    def is_holder_service_down(self) -> bool:
+        """Return True if the holder's partition has been without the service for too long."""
+        service = liveness.get_service(self.holder, self.address.resource) if self.holder else None
+        return service is not None and service.interrupted_for_ms >= liveness.SERVICE_RESTART_MS
+
+    def is_running_whole_service(self, node: Node) -> bool:
+        """Return True if the node reports that every enabled part of the service runs there."""
+        resource = self.address.resource
+        service = liveness.get_service(node, resource)
+        state = service.get_instance(node.name, resource).state if service else None
+        return state in (RUNNING, DISABLED)
 
     def has_sole_quorum(self, claimant: Node) -> bool:
         """Return True if the claimant's partition has quorum and the holder's does not.
@@ -350,9 +454,9 @@ class RuleContext:
     def silence_since_ms(self) -> int:
         """Return the time from which the holder's silence is measured.
 
-        That is the latest of three times: the holder's last claim or release of the IP, the opening
-        of the challenge, and the IP's last change. A release is a report that the holder is not
-        serving.
+        That is the latest of four times: the holder's last claim or release of the IP, the opening
+        of the challenge, the end of a gap in a challenger's reports, and the IP's last change. A
+        release is a report that the holder is not serving.
 
         A report that is neither a claim nor a release does not end the silence. So a holder that
         omits the resource or cannot read its Pacemaker state is treated like a holder that sends no
@@ -360,7 +464,9 @@ class RuleContext:
         """
         holder, resource = self.holder, self.address.resource
         reported_at_ms = liveness.resource_reported_at_ms(holder, resource) if holder else 0
-        return max(reported_at_ms, self.challenge_opened_at_ms or 0, self.address.changed_at_ms)
+        gap_ended_at_ms = self.state.gap_ended_at_ms.get(resource, 0)
+        opened_at_ms = self.challenge_opened_at_ms or 0
+        return max(reported_at_ms, opened_at_ms, gap_ended_at_ms, self.address.changed_at_ms)
 
     def holder_silence_ms(self, claimant: Node) -> int:
         """Return how long the holder had been silent when the claimant sent its last report.
@@ -375,9 +481,12 @@ class RuleContext:
         """
         claimed_at_ms = claimant.report.sent_at_ms if claimant.report else 0
         reconnect_by_ms = liveness.reconnect_deadline_ms(
-            self.state, self.address, claimant, self.policy.move_timeout_ms
+            self.state, self.address, self.policy.move_timeout_ms
         )
-        return claimed_at_ms - max(self.silence_since_ms, reconnect_by_ms)
+        # Another node might have opened the challenge before an outage of the arbiter. Only the
+        # claimant's own reports show that the arbiter has been receiving reports.
+        received_since_ms = claimant.challenge_since_ms or 0
+        return claimed_at_ms - max(self.silence_since_ms, reconnect_by_ms, received_since_ms)
 
     def is_holder_silent(self, claimant: Node) -> bool:
         """Return True if the holder has been silent long enough to lose the IP to the claimant."""
@@ -474,15 +583,14 @@ class RuleContext:
         """Return True if the arbiter may call EC2 for a grant to `node`.
 
         An IP must have one writer, because EC2 can apply the calls of two writers in either order.
-        While another resource agent manages the IP, the arbiter therefore acts only for an operator
-        or for a start by its own resource agent. Only such a start sets `claim`, which shows that
-        `eip-agent setup` has replaced the other agent since the node last polled Pacemaker.
+        While another resource agent manages the IP, the arbiter therefore acts only for an
+        operator. If the node no longer reports, its witness knows better which agent that is.
         """
         resource = self.address.resource
-        reported = node.report.resources.get(resource) if node.report else None
-        is_own_start = reported and reported.state == "starting" and reported.claim is not None
-        is_requested = is_own_start or self.request_for(node)
-        return bool(is_requested) or not liveness.is_moved_externally(node, resource)
+        is_silent = not self.is_fresh(node)
+        testimony = find_testimony(self.state, node, resource, self.now_ms) if is_silent else None
+        source = testimony.witness if testimony else node
+        return bool(self.request_for(node)) or not liveness.is_moved_externally(source, resource)
 
     @cached_property
     def possible_locations(self) -> tuple[Node, ...]:
@@ -512,14 +620,22 @@ class RuleContext:
 
         The target is the holder, because an IP is granted before it is moved. If the target cannot
         determine the resource's state, for example during a restart, the last known state counts.
-        That state is stored in `Address.target_stopped`.
+        That state is stored in `Address.target_stopped`. A witness overrides an older report of the
+        target.
         """
-        if not self.is_moving or self.holder is None:
+        if not self.is_moving or self.holder is None or self.holder_testimony:
             return False
         resource_state = self.resource_state(self.holder)
         if resource_state in liveness.NOT_RUNNING_STATES or liveness.shutdown_state(self.holder):
             return True
         return resource_state not in liveness.CLAIMING_STATES and self.address.target_stopped
+
+    @property
+    def is_target_silent(self) -> bool:
+        """Return True if the target of an unfinished move no longer reports and has no witness."""
+        if not self.is_moving or self.holder is None:
+            return False
+        return not self.is_fresh(self.holder) and not self.holder_testimony
 
     @cached_property
     def move_blocked_by(self) -> Node | None:
@@ -582,6 +698,14 @@ class RuleContext:
         """
         nodes = filter(None, (self.holder, *self.claimants))
         return get_report_versions(self.state, [node.instance_id for node in nodes])
+
+    @property
+    def full_read_set(self) -> tuple[ReportVersion, ...]:
+        """Return the versions of all verified nodes' reports, for a decision that uses a witness.
+
+        A newer report from any of these nodes could contradict the witness.
+        """
+        return get_report_versions(self.state, self.state.verified_nodes)
 
     def node_name(self, instance_id: str | None) -> str:
         """Return an instance's Pacemaker node name for a message, or its ID if it has no name."""

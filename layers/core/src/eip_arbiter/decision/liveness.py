@@ -11,8 +11,6 @@ Terms:
 - The state "unknown" means that the agent could not read the state. It is neither a claim nor a
   release, so a holder that reports it counts as silent.
 - A *claimant* is a node other than the holder that claims the IP.
-- A *start* is Pacemaker's start operation for the IP's resource. It waits for the IP, and it fails
-  if it times out.
 - An *incarnation* identifies one run of a node's agent. It is the agent's start time in seconds.
 
 Functions whose names end in `_reason` return a phrase that follows a node's name in a message.
@@ -20,7 +18,7 @@ Functions whose names end in `_reason` return a phrase that follows a node's nam
 
 from __future__ import annotations
 
-from eip_contract.report import ReasonCode
+from eip_contract.service import ServiceStatus
 
 from eip_arbiter.decision.models import (
     FRESH_FACTOR,
@@ -53,27 +51,17 @@ NOT_ONLINE_REASONS = {
     "unknown": "has an agent that cannot read Pacemaker",
 }
 """A description of each Pacemaker node state other than "online"."""
-STOP_REASONS = {
-    ReasonCode.NODE_SHUTDOWN: "is shutting down Pacemaker",
-    ReasonCode.RESOURCE_FAILED: "has a failed resource: {}",
-    ReasonCode.AGENT_MISSING: "cannot run the resource: {}",
-    ReasonCode.INTERFACE_MISSING: "cannot run the resource: {}",
-    ReasonCode.BANNED_BY_COMMAND: "is banned: {}",
-    ReasonCode.DEPENDENCY_BANNED_BY_COMMAND: "is banned: {}",
-    ReasonCode.BANNED_BY_CONSTRAINT: "is banned: {}",
-}
-"""A description of each reason code that explains a stop. `{}` stands for the agent's message."""
 TIMESTAMP_RESOLUTION_MS = 1_000
 """The resolution of EventBridge's timestamps, which are whole seconds."""
 ASSOCIATION_DELAY_MS = 20_000
 """The longest known time for which a newly associated Elastic IP might carry no traffic."""
-MAX_START_WAIT_MS = 12_000
-"""How long a start waits for a holder to reconnect. A start with a timeout of 20 s then still has
-enough time left for a grant and the EC2 call."""
 FIRST_REPORT_WAIT_MS = 12_000
 """How long to wait for a node's first report. Nodes report every 10 s in the steady state."""
-UNCONFIRMED_START_MS = 5_000
-"""How long a start counts as a claim while the agent cannot read Pacemaker's state."""
+SERVICE_RESTART_MS = 15_000
+"""How long a holder has to restart its service while a node in another partition runs it."""
+MAX_REPORT_GAP_MS = 2_000
+"""The longest time between two reports of a challenger that does not suggest an arbiter outage. A
+challenger normally reports at least once per second."""
 
 
 def get_resource_state(node: Node, resource: str) -> str:
@@ -99,38 +87,9 @@ def is_fresh(node: Node, now_ms: int) -> bool:
 
 
 def has_claimed(node: Node, resource: str) -> bool:
-    """Return True if the node's last report, regardless of its age, claims the resource's IP.
-
-    A claim normally requires Pacemaker to be running. If the agent cannot read Pacemaker's state, a
-    start that began recently still counts. Only Pacemaker starts the resource, so the start itself
-    shows that Pacemaker was running.
-    """
-    report = node.report
-    resource_state = report.resources.get(resource) if report else None
-    if (
-        report is None
-        or resource_state is None
-        or _is_unhealthy_without_service(node, resource)
-        or resource_state.state not in CLAIMING_STATES
-    ):
-        return False
-    if report.pacemaker_state == "unknown":
-        return resource_state.state == "starting" and resource_state.for_ms <= UNCONFIRMED_START_MS
-    return report.pacemaker_state in PACEMAKER_RUNNING_STATES
-
-
-def _is_unhealthy_without_service(node: Node, resource: str) -> bool:
-    """Return True if the node's health is red and the IP's resource or its service is down.
-
-    Red health alone is not a release, because Pacemaker can be configured to tolerate it. If not,
-    Pacemaker stops the service before the IP. That stop can fail, for example with a broken disk,
-    and the node must not keep the IP then.
-    """
-    report = node.report
-    if not (report and report.health_failures and (reported := report.resources.get(resource))):
-        return False
-    missing = reported.missing_service if reported.state == "started" else None
-    return reported.state in NOT_RUNNING_STATES or bool(missing and missing.is_fault)
+    """Return True if the node's last report, regardless of its age, claims the resource's IP."""
+    is_running = node.report is not None and node.report.pacemaker_state in PACEMAKER_RUNNING_STATES
+    return is_running and get_resource_state(node, resource) in CLAIMING_STATES
 
 
 def release_reason(node: Node, resource: str) -> str | None:
@@ -141,33 +100,28 @@ def release_reason(node: Node, resource: str) -> str | None:
     report = node.report
     if report is None:
         return None
-    if _is_unhealthy_without_service(node, resource):
-        return describe_health_failures(report.health_failures)
     if report.pacemaker_state == "offline":
         return "is not running Corosync"  # An agent reports "offline" only in that case.
-    if get_resource_state(node, resource) in NOT_RUNNING_STATES:
-        reported = report.resources[resource]
-        if reported.reason_code in STOP_REASONS:
-            return STOP_REASONS[reported.reason_code].format(quote_untrusted(reported.reason))
-        if report.pacemaker_state == "standby":
-            return NOT_ONLINE_REASONS["standby"]
-    reasons = {"stopped": "is not running the resource", "failed": "reports the resource as failed"}
-    return reasons.get(get_resource_state(node, resource))
-
-
-def has_left(node: Node | None) -> bool:
-    """Return True if the node last reported that its cluster no longer uses the arbiter."""
-    return bool(node and node.report and node.report.is_uninstalled)
+    if get_resource_state(node, resource) not in NOT_RUNNING_STATES:
+        return None
+    if report.pacemaker_state == "standby":
+        return NOT_ONLINE_REASONS["standby"]
+    reported = report.resources[resource]
+    is_failed = reported.state == "failed"
+    reason = "reports the resource as failed" if is_failed else "is not running the resource"
+    # The failure can be older than the stop, so it is not presented as the cause.
+    if reported.failed_resource:
+        reason += f", and Pacemaker has recorded a failure of {reported.failed_resource} there"
+    return reason
 
 
 def is_moved_externally(node: Node, resource: str) -> bool:
     """Return True if another resource agent, such as awseip, might be moving the resource's IP.
 
-    That is the case if the node's cluster no longer uses the arbiter, or if the node lists the
-    resource in `externally_managed`. An unexpected move of the IP might then be a failover by the
-    other agent, which the arbiter must not undo.
+    That is the case before `eip-agent setup` and after `eip-agent setup --leave`. An unexpected
+    move of the IP might then be a failover by the other agent, which the arbiter must not undo.
     """
-    return has_left(node) or bool(node.report and resource in node.report.externally_managed)
+    return bool(node.report and resource in node.report.externally_managed)
 
 
 def describe_health_failures(failures: tuple[str, ...]) -> str:
@@ -200,30 +154,42 @@ def resource_reported_at_ms(node: Node, resource: str) -> int:
         # `for_ms` is how long the node has been unable to read the state. Before that, the node
         # was reporting the state.
         return report.received_at_ms - resource_state.for_ms
-    if resource_state.state == "starting" and report.pacemaker_state == "unknown":
-        # The start counted as a claim only for its first `UNCONFIRMED_START_MS`; see `has_claimed`.
-        return report.received_at_ms - resource_state.for_ms + UNCONFIRMED_START_MS
     return 0
 
 
-def reconnect_deadline_ms(
-    state: ClusterState, address: Address, claimant: Node, move_timeout_ms: int
-) -> int:
+def record_gap(state: ClusterState, challenger_id: str, now_ms: int) -> dict[str, int]:
+    """Return the new `ClusterState.gap_ended_at_ms` after a gap in a challenger's reports.
+
+    The gap might have been an outage of the arbiter, which also hid the holders' reports. Each
+    holder's silence is therefore measured again from `now_ms`. That happens only once until the
+    holder reports again. Otherwise an arbiter that fails intermittently would never fail over.
+    """
+    ended_at_ms = {}
+    for resource, address in state.addresses.items():
+        previous_ms = state.gap_ended_at_ms.get(resource, 0)
+        holder = state.nodes.get(address.holder or "")
+        is_challenged = holder is not None and holder.instance_id != challenger_id
+        reported_at_ms = resource_reported_at_ms(holder, resource) if holder else 0
+        if previous_ms > max(reported_at_ms, address.changed_at_ms):
+            ended_at_ms[resource] = previous_ms
+        elif is_challenged:
+            ended_at_ms[resource] = now_ms
+    return ended_at_ms
+
+
+def reconnect_deadline_ms(state: ClusterState, address: Address, move_timeout_ms: int) -> int:
     """Return until when a recent move excuses the holder's silence, or 0 if no move does.
 
     Moving any floating IP to a node can interrupt the node's own connections to AWS, so a healthy
     holder can go silent after a move. The holder is therefore given time to reconnect if its last
     report claims `address` and was not clearly sent after the move.
 
-    The holder gets no such time in two cases:
-
-    - The holder had already been silent for more than `move_timeout_ms` when the move ended. The
-      move then does not explain the silence.
-    - The claimant's start has waited so long that it would time out if it waited for the holder.
+    The holder gets no such time if it had already been silent for more than `move_timeout_ms` when
+    the move ended. The move then does not explain the silence.
     """
     resource = address.resource
     holder = state.nodes.get(address.holder or "")
-    if not holder or not has_claimed(holder, resource) or _is_start_expiring(claimant, resource):
+    if not holder or not has_claimed(holder, resource):
         return 0
     move_times_ms = (
         moved_ip.changed_at_ms
@@ -234,16 +200,6 @@ def reconnect_deadline_ms(
         and not _has_reported_since(holder, moved_ip.resource, moved_ip.changed_at_ms)
     )
     return max((moved_at_ms + ASSOCIATION_DELAY_MS for moved_at_ms in move_times_ms), default=0)
-
-
-def _is_start_expiring(node: Node, resource: str) -> bool:
-    """Return True if the node's start of the resource cannot wait much longer for the IP."""
-    resource_state = node.report.resources.get(resource) if node.report else None
-    return (
-        resource_state is not None
-        and resource_state.state == "starting"
-        and resource_state.for_ms >= MAX_START_WAIT_MS
-    )
 
 
 def _has_reported_since(node: Node, resource: str, moved_at_ms: int) -> bool:
@@ -280,6 +236,29 @@ def in_use_reason(state: ClusterState, address: Address, now_ms: int) -> str | N
         location = describe_location(address.interface_id or "")
         return f"may not take {address.ip} from {location}, which {problem}"
     return None
+
+
+def can_reach(node: Node, peer: Node) -> bool:
+    """Return True if the node's last report shows the peer as a reachable member.
+
+    Two instances with the same node name, such as a node and its clone, are never in one partition.
+    """
+    report = node.report
+    if report is None or peer.name == node.name:
+        return False
+    return peer.name in report.members and peer.name not in report.suspects
+
+
+def get_service(node: Node, resource: str) -> ServiceStatus | None:
+    """Return the state of a resource's service in the node's last report, if the report has it."""
+    reported = node.report.resources.get(resource) if node.report else None
+    return reported.service if reported else None
+
+
+def get_active_nodes(node: Node, resource: str) -> tuple[str, ...]:
+    """Return the names of the members that start or run the resource, as the node reports them."""
+    service = get_service(node, resource)
+    return service.active_on if service else ()
 
 
 def find_suspecting_peer(state: ClusterState, node: Node, now_ms: int) -> Node | None:

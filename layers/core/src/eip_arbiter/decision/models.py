@@ -7,6 +7,7 @@ Terms:
 
 - A *floating IP* (`Address`) is an Elastic IP, or an *overlay IP*, which is a private IP that VPC
   route tables direct to a node.
+- An IP's *resource* is the Pacemaker resource that the IP follows.
 - A *claim* is a node's report that Pacemaker is starting or running an IP's resource there.
 - A *grant* makes a node the *holder* of an IP and increments the IP's *term*.
 - A *claimant* is a node other than the holder that claims the IP.
@@ -28,7 +29,6 @@ from hashlib import sha256
 from itertools import takewhile
 from typing import Any
 
-from eip_contract.reply import Reply
 from eip_contract.report import NodeReport, RequestProgress, ResourceState
 from eip_contract.state import describe_private_ip_problem, get_private_ip
 
@@ -155,13 +155,11 @@ class LastReport:
         request: The node's progress on a failover request that targets it.
         delay_ms: How long the report was in transit, beyond the one-second resolution of its
             timestamp. It is 0 if the report arrived immediately.
-        is_uninstalled: Whether the agent stopped because the cluster no longer uses the arbiter.
+        age_ms: How long before sending the report the agent read Pacemaker's state.
         externally_managed: The resources whose IP is moved by another resource agent, such as
             awseip.
-        unconfigured: The IDs of the instances that are not in the node's Corosync node list.
         agent_version: The release of the agent. It is "" while the node awaits a grant.
-        fencing: The fencing state of each node that is unclean or was just fenced, by node name.
-        peers_without_aws: The names of the members whose agents run but cannot reach the arbiter.
+        fencing: The fencing state of each node that is unclean or offline, by node name.
     """
 
     received_at_ms: int
@@ -180,17 +178,20 @@ class LastReport:
     public_ips: tuple[str, ...] | None = None
     request: RequestProgress | None = None
     delay_ms: int = 0
-    is_uninstalled: bool = False
+    age_ms: int = 0
     externally_managed: tuple[str, ...] = ()
-    unconfigured: tuple[str, ...] = ()
     agent_version: str = ""
-    peers_without_aws: tuple[str, ...] = ()
     fencing: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def sent_at_ms(self) -> int:
         """Return the latest time at which the node can have sent the report."""
         return self.received_at_ms - self.delay_ms
+
+    @property
+    def observed_at_ms(self) -> int:
+        """Return the latest time at which the agent can have begun to read Pacemaker's state."""
+        return self.sent_at_ms - self.age_ms
 
     @classmethod
     def from_report(cls, report: NodeReport, received_at_ms: int, delay_ms: int = 0) -> LastReport:
@@ -212,13 +213,11 @@ class LastReport:
             public_ips=report.public_ips,
             request=report.request,
             delay_ms=delay_ms,
-            is_uninstalled=report.is_uninstalled,
+            age_ms=report.pacemaker.age_ms,
             # Claims are the largest and most frequent reports, and each KB costs a write unit.
             agent_version="" if report.pending_claims else report.agent_version,
             externally_managed=report.externally_managed,
-            peers_without_aws=report.peers_without_aws,
             fencing=dict(report.fencing),
-            unconfigured=report.unconfigured,
         )
 
 
@@ -259,14 +258,12 @@ class RequestOutcome(Enum):
 class TagChange(Enum):
     """How a change of EC2 tags affected a floating IP.
 
-    The values are stored in history entries. "left" means that the IP was removed from the cluster,
-    and "chosen" means that `Address.require_address` changed.
+    The values are stored in history entries. "left" means that the IP was removed from the cluster.
     """
 
     ADDED = "added"
     REMOVED = "left"
     ROUTE_TABLES_CHANGED = "route_tables_changed"
-    START_POLICY_CHANGED = "chosen"
     NODE_REMOVED = "node_removed"
 
 
@@ -279,7 +276,7 @@ class HistoryFacts:
     Attributes:
         node: The name of the node that gets or keeps the IP, is a request's target, or is removed.
         previous_node: The name of the node that had the IP before the grant or the request.
-        claimant: The name of the node whose claim is refused in a split-brain.
+        claimant: The name of the node that runs the service without the IP in a split-brain.
         request_id: The failover request that was accepted or applied.
         ended_request_id: The failover request that ended.
         request_outcome: How that request ended.
@@ -463,6 +460,7 @@ class FailoverRequest:
         force: Whether the agent first clears the target's failures, bans and standby mode.
         issued_at_ms: When the request was accepted.
         until_ms: When the request times out.
+        is_failback: Whether the arbiter created the request to undo a move that EC2 denied.
     """
 
     id: str
@@ -470,6 +468,7 @@ class FailoverRequest:
     force: bool
     issued_at_ms: int
     until_ms: int
+    is_failback: bool = False
 
     @property
     def fingerprint(self) -> str:
@@ -491,7 +490,7 @@ class Address:
     """A floating IP and its current grant.
 
     Attributes:
-        resource: The name of the IP's Pacemaker resource.
+        resource: The name of the Pacemaker resource that the IP follows.
         allocation_id: The identifier of the IP in AWS. For an Elastic IP, its allocation ID.
         ip: The IP address.
         private_ip_index: The index of the node's private IP that an Elastic IP maps to. It is None
@@ -507,14 +506,14 @@ class Address:
         request: The pending failover request, if any.
         ended_requests: The fingerprints of recently ended requests, oldest first. They ensure that
             a retried request has no effect.
-        replies: The replies to the nodes that are asking for the IP, by instance ID.
+        split_brain_claimant: The ID of an instance that claims the IP in a split-brain, or None.
+            While it is set, the holder's agent reports every second.
         granted_at_ms: The time of the last grant that was not a drift repair.
         consecutive_failovers: The number of consecutive automatic failovers, each within an hour of
             the previous grant.
         false_drift_count: How many consecutive times the holder reported the IP as missing although
             EC2 had it on the holder.
         tag_errors: A description of the IP's invalid tags, or "".
-        require_address: Whether the service must not start until EC2 has moved the IP.
         denied_term: The last term in which EC2 denied the move.
         resume_count: How many times the current or last move was resumed.
         throttled: Whether EC2's rate limit stopped the last attempt to move the IP.
@@ -542,12 +541,11 @@ class Address:
     rule: str = ""
     request: FailoverRequest | None = None
     ended_requests: tuple[str, ...] = ()
-    replies: Mapping[str, Reply] = field(default_factory=dict)
+    split_brain_claimant: str | None = None
     granted_at_ms: int = 0
     consecutive_failovers: int = 0
     false_drift_count: int = 0
     tag_errors: str = ""
-    require_address: bool = False
     denied_term: int = 0
     resume_count: int = 0
     throttled: bool = False
@@ -569,21 +567,6 @@ class Address:
     def is_denied(self) -> bool:
         """Return True if EC2 denied the move that is in progress."""
         return self.phase is Phase.MOVING and self.denied_term == self.term
-
-    @property
-    def split_brain_claimant(self) -> str | None:
-        """Return the ID of the instance that contests the IP in a split-brain.
-
-        If several instances do, return the one with the oldest reply. Return None if there is no
-        split-brain.
-        """
-        claims = [
-            (reply.at_ms, instance_id)
-            for instance_id, reply in self.replies.items()
-            if reply.is_split_brain
-        ]
-        # The pairs sort by time, and [1] is the instance ID.
-        return min(claims)[1] if claims else None
 
 
 @dataclass(frozen=True, slots=True)
@@ -657,6 +640,8 @@ class ClusterState:
         membership: The instances that are known to belong to the cluster.
         has_outage: Whether the alert states include an unresolved outage. No decision reads this
             flag. It lets a report trigger the resolution without a read in the steady state.
+        gap_ended_at_ms: By resource name, when the holder's time to report began again after a gap
+            in a challenger's reports. See `liveness.record_gap`.
     """
 
     cluster_id: str
@@ -668,6 +653,7 @@ class ClusterState:
     tombstones: Mapping[str, Tombstone] = field(default_factory=dict)
     membership: Membership = field(default_factory=Membership)
     has_outage: bool = False
+    gap_ended_at_ms: Mapping[str, int] = field(default_factory=dict)
 
     @property
     def is_empty(self) -> bool:
@@ -690,6 +676,14 @@ class ClusterState:
             for instance_id, node in self.nodes.items()
             if instance_id in trusted_ids
         }
+
+    def is_confirmed_member(self, instance_id: str) -> bool:
+        """Return True if the instance is known to have shared a Corosync membership with a member.
+
+        Only such an instance is trusted to report on other nodes. Unlike `verified_nodes`, this
+        excludes joining instances, and all instances while the cluster has no members.
+        """
+        return instance_id in self.membership.members
 
     def find_nodes(self, name: str) -> tuple[Node, ...]:
         """Return the nodes that `name` refers to. It can be an instance ID or a node name.
@@ -795,13 +789,13 @@ class Keep:
 
 @dataclass(frozen=True, slots=True)
 class Update:
-    """A decision that leaves the IP in place but changes replies, a request or a waiting move.
+    """A decision that leaves the IP in place but records a split-brain, a request or a wait.
 
     Attributes:
         rule: The ID of the deciding rule.
         message: The explanation for operators.
         read_set: The reports that must still be the newest when the decision is committed.
-        replies: The new value of `Address.replies`.
+        split_brain_claimant: The new value of `Address.split_brain_claimant`.
         request: The new value of `Address.request`.
         is_quiet: Whether to omit the history entry.
         facts: The structured fields of the history entry.
@@ -811,7 +805,7 @@ class Update:
     rule: str
     message: str
     read_set: tuple[ReportVersion, ...]
-    replies: Mapping[str, Reply]
+    split_brain_claimant: str | None
     request: FailoverRequest | None
     is_quiet: bool = False
     facts: HistoryFacts = NO_FACTS
@@ -830,6 +824,7 @@ class Grant:
         facts: The structured fields of the history entry.
         assumed_interface_id: The holder's network interface if the move is left to another resource
             agent, or "" if the arbiter calls EC2.
+        is_in_place: Whether the holder's instance metadata shows that it already has the IP.
     """
 
     rule: str
@@ -838,6 +833,7 @@ class Grant:
     holder: str
     facts: HistoryFacts = NO_FACTS
     assumed_interface_id: str = ""
+    is_in_place: bool = False
 
 
 @dataclass(frozen=True, slots=True)

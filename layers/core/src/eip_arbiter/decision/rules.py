@@ -7,7 +7,10 @@ Terms:
 
 - A *claim* is a node's report that Pacemaker is starting or running the service on that node. A
   claim counts only while it is *fresh*, which means that the node's next report is not long
-  overdue. No rule moves an IP without a claim, and no rule leaves an IP without a node.
+  overdue. No rule moves an IP without a claim or a witness, and no rule leaves an IP without a
+  node.
+- A *witness* is a confirmed member whose Pacemaker shows that another member starts or runs the
+  service. Its report stands in for the claim of a node whose agent is dead or slow (R062).
 - A *grant* makes one node the *holder* of an IP and increments the IP's *term*. The grant is stored
   before EC2 is called, and only if the reports that it is based on are still the newest. The IP is
   then *moving* until EC2 confirms the move. An invocation that stalls or crashes cannot confirm a
@@ -15,7 +18,6 @@ Terms:
 - A *claimant* is a node other than the holder that claims the IP. The *active node* is the holder.
 - A *resource group* is a set of Pacemaker resources that always run on the same node.
 - A *challenge* begins when another node claims the IP or loses contact with the holder.
-- A *reply* tells a claiming node to proceed, wait or give up. See the `replies` module.
 - A *failover request* is an operator's preference for one node, the *target*. The target's agent
   asks Pacemaker to start the service, and the resulting claim wins.
 - An *unverified instance* has the cluster's tag but was never seen in the Corosync membership. Its
@@ -26,16 +28,18 @@ A challenge has one of three results:
 - The holder has released the IP according to its own report (R061), or EC2 reports that its
   instance is shutting down (R060). The claim wins.
 - The holder also claims the IP. This is a split-brain, and the holder wins (R072), unless the other
-  node alone has quorum (R071), has the rest of the resource group (R073), or is the target of a
+  node has fenced the holder (R063), alone runs the whole service (R064), alone has quorum (R071),
+  has the rest of the resource group (R073), already has the IP (R081), or is the target of a
   failover request (R020).
 - The holder is silent for 3 s. The claim wins (R070). A holder that cannot read its Pacemaker state
-  counts as silent and has not released the IP.
+  counts as silent and has not released the IP. Silence counts only while the arbiter receives the
+  challenger's reports, so an outage of the arbiter causes no failover.
 
 Nodes report at three rates, because reports are the main cost. Without a challenge, silence has no
 effect, so one report every 10 s is enough. Both sides notice a partition, so a node that loses a
 peer reports every second without being asked, which makes 3 s of silence meaningful. A holder that
 cannot know about the challenge has until its own report deadline instead. The arbiter has no timer
-and runs only when a report arrives, so a node whose start is waiting reports four times a second.
+and runs only when a report arrives, so a node that needs the IP reports four times a second.
 
 The rules are evaluated in order, and the first rule that applies decides. A rule takes a
 `RuleContext` and returns a decision, or None if the rule does not apply. The context computes the
@@ -47,8 +51,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-
-from eip_contract.reply import REFUSE
 
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
@@ -76,7 +78,7 @@ because an agent reads the state every 5 s and reports a request as soon as it h
 
 
 def r020_failover_request(context: RuleContext) -> Decision | None:
-    """End a failover request that is over, or grant the IP to its target once the target claims it.
+    """End a failover request that is over, or grant the IP to its target once the service is there.
 
     One request covers a whole resource group, but it is stored on only one IP of the group. The
     rules run once per IP, and only the run for the IP that stores the request ends the request.
@@ -86,18 +88,26 @@ def r020_failover_request(context: RuleContext) -> Decision | None:
         return None
     read_set = get_report_versions(context.state, [request.target])
     if ended := find_request_end(context, request):
+        failback, reason = _build_failback_request(context, request), ended.reason
+        if failback:
+            name = context.node_name(failback.target)
+            reason += f"; failover request {failback.id} moves the service back to {name}"
         facts = HistoryFacts(
             node=context.node_name(request.target),
+            request_id=failback.id if failback else "",
             ended_request_id=request.id,
             request_outcome=ended.outcome,
-            reason=ended.reason,
+            reason=reason,
         )
-        message = f"failover request {request.id} ended: {ended.reason}"
-        update = Update("R020", message, read_set, context.address.replies, None, facts=facts)
+        message = f"failover request {request.id} ended: {reason}"
+        claimant_id = context.address.split_brain_claimant
+        update = Update("R020", message, read_set, claimant_id, failback, facts=facts)
         return update if context.address.request is request else None
-    target = find_claiming_target(context, request)
-    # Do not grant the IP until the target claims it. Also wait for a move in progress to end,
-    # because two concurrent EC2 calls could complete in either order.
+    target, testimony = find_claiming_target(context, request), context.witnessed_claim
+    if target is None and testimony and testimony.node.instance_id == request.target:
+        target, read_set = testimony.node, context.full_read_set
+    # Do not grant the IP until the target runs the service. Also wait for a move in progress to
+    # end, because two concurrent EC2 calls could complete in either order.
     if target is None or context.is_moving_before_deadline:
         return None
     reason = f"an operator requested it (request {request.id})"
@@ -117,16 +127,18 @@ def r030_moving(context: RuleContext) -> Decision | None:
 
 
 def r031_resume(context: RuleContext) -> Decision | None:
-    """Resume an overdue move, or wait if the move could take the IP from a running service.
+    """Resume an overdue move, unless its target is silent or another node may be serving.
 
-    The rule does not apply if another node should get the IP by now. It also does not apply if the
-    move's target has reported that its cluster no longer uses the arbiter. If another resource
-    agent has taken over the IP, the move ends without an EC2 call.
+    The rule does not apply if another node should get the IP by now. If another resource agent has
+    taken over the IP, the move ends without an EC2 call.
 
-    When the move begins to wait, the rule returns an `Update` that records the wait. While the wait
-    continues, the rule returns `Keep`.
+    A move also waits while its target no longer reports and has no witness. The target might have
+    died during an outage of the arbiter, and another node might be serving by now.
+
+    When a move begins to wait because its target has stopped, the rule returns an `Update` that
+    records the wait. While a wait continues, the rule returns `Keep`.
     """
-    if not _should_finish_move(context) or liveness.has_left(context.holder):
+    if not _should_finish_move(context):
         return None
     address, target_name = context.address, _holder_name(context)
     move = f"the move of {_describe_address(context)} to {target_name}"
@@ -134,7 +146,12 @@ def r031_resume(context: RuleContext) -> Decision | None:
     # decision is committed only if their reports are still the newest.
     nodes = [context.holder, *(context.possible_locations if context.is_target_stopped else ())]
     read_set = get_report_versions(context.state, [node.instance_id for node in nodes if node])
+    if context.holder_testimony and context.holder and not context.is_claiming(context.holder):
+        read_set = context.full_read_set
     blocking_node = context.move_blocked_by
+    if blocking_node is None and context.is_target_silent:
+        message = f"{move} is waiting: {target_name} has stopped reporting"
+        return Keep("R031", message, is_routine=not context.claimants)
     if blocking_node is None:
         if context.holder and not context.may_move_to(context.holder):
             message, holder = f"{move} is left to another resource agent", context.holder
@@ -146,7 +163,8 @@ def r031_resume(context: RuleContext) -> Decision | None:
     # `target_stopped` is already set if an earlier decision recorded that the target has stopped.
     if address.target_stopped:
         return Keep("R031", message, is_routine=not context.claimants)
-    return Update("R031", message, read_set, address.replies, address.request, starts_waiting=True)
+    claimant_id = address.split_brain_claimant
+    return Update("R031", message, read_set, claimant_id, address.request, starts_waiting=True)
 
 
 def _should_finish_move(context: RuleContext) -> bool:
@@ -181,13 +199,55 @@ def r060_instance_stopping(context: RuleContext) -> Decision | None:
 def r061_holder_released(context: RuleContext) -> Decision | None:
     """Fail over to a claiming node if the active node reports that it is not serving.
 
-    That is the case if the resource is stopped or failed there, if Pacemaker is offline, or if the
-    node is unhealthy and a part of its service is down.
+    That is the case if the resource is stopped or failed there, or if Pacemaker is offline.
     """
     reason = context.holder_release_reason
     if reason is None or context.best_claimant is None:
         return None
     return _build_grant(context, "R061", context.best_claimant, f"{_holder_name(context)} {reason}")
+
+
+def r062_witness(context: RuleContext) -> Decision | None:
+    """Fail over to a node that a witness sees run the service, if the active node has given it up.
+
+    The active node must have released the IP, be shutting down, or be silent. The new node need not
+    report, so its dead agent does not block a planned move. The witness gains no power, because
+    under the same conditions it could take the IP for itself.
+    """
+    testimony = context.witnessed_claim
+    if testimony is None:
+        return None
+    reason = f"{testimony.witness.name} reports that the service has moved to {testimony.node.name}"
+    grant = _build_grant(context, "R062", testimony.node, reason)
+    return replace(grant, read_set=context.full_read_set)
+
+
+def r063_fenced(context: RuleContext) -> Decision | None:
+    """Fail over to a claiming node whose Pacemaker has fenced the active node.
+
+    A node that is fenced from the network or from its storage stays powered on, and it can keep
+    claiming the IP.
+    """
+    claimant = context.best_claimant
+    if claimant is None or not context.has_fenced_holder(claimant):
+        return None
+    return _build_grant(context, "R063", claimant, f"Pacemaker has fenced {_holder_name(context)}")
+
+
+def r064_service_down(context: RuleContext) -> Decision | None:
+    """Fail over to a claiming node that runs the whole service if the active node does not.
+
+    The followed resource can stay started while the rest of its service is down. The claimant must
+    be better off than the holder, or the IP would move back and forth between two broken nodes.
+    """
+    if not context.has_holder_responded or not context.is_holder_service_down:
+        return None
+    claimant = next(filter(context.is_running_whole_service, context.trusted_claimants), None)
+    if claimant is None:
+        return None
+    return _build_grant(
+        context, "R064", claimant, f"the service is down on {_holder_name(context)}"
+    )
 
 
 def r070_silent(context: RuleContext) -> Decision | None:
@@ -225,6 +285,32 @@ def r073_group(context: RuleContext) -> Decision | None:
     return _build_grant(context, "R073", context.group_claimant, reason)
 
 
+def r081_adopt(context: RuleContext) -> Decision | None:
+    """Grant the IP to a claiming node if instance metadata shows it there, not on the active node.
+
+    The IP has moved without the arbiter, for example by an operator's command during an outage.
+    Clients already reach a running service, so moving the IP back would only interrupt them.
+    """
+    if context.is_moving:  # The old node's metadata shows the IP until the move has finished.
+        return None
+    holder, claimant = context.holder, context.claimant_with_ip
+    if holder is None or claimant is None or context.is_in_metadata(holder) is not False:
+        return None
+    return _build_grant(context, "R081", claimant, f"it had been moved away from {holder.name}")
+
+
+def find_adoption(context: RuleContext, location_id: str) -> Grant | None:
+    """Return the grant of rule R081 if EC2 shows the IP on a claiming node, or else None.
+
+    Instance metadata does not show an overlay IP, so the reconciler supplies its location.
+    """
+    for node in context.trusted_claimants:
+        if node.interface_id == location_id:
+            reason = f"it had been moved away from {_holder_name(context)}"
+            return replace(_build_grant(context, "R081", node, reason), is_in_place=True)
+    return None
+
+
 def r080_drift(context: RuleContext) -> Decision | None:
     """Move the IP back to the active node if that node's instance metadata no longer shows it.
 
@@ -245,27 +331,19 @@ def r080_drift(context: RuleContext) -> Decision | None:
     if context.address.is_location_assumed:
         message = f"checking that the previous resource agent left the IP on {holder.name}"
         return Resume("R080", message, context.read_set)
-    address, public_ips = context.address, holder.report.public_ips
-    # There is no sign of drift if the metadata could not be read or shows the IP. The same goes for
-    # an overlay IP (a routed private IP; its index is None), which metadata never shows.
-    if public_ips is None or address.private_ip_index is None or address.ip in public_ips:
-        return None
-    # Instance metadata lags behind a move, so a report from soon after the move proves nothing.
-    settled_for_ms = holder.report.sent_at_ms - address.changed_at_ms
-    if address.phase is not Phase.SETTLED or settled_for_ms <= context.drift_grace_ms:
+    if context.is_moving or context.is_in_metadata(holder) is not False:
         return None
     return _build_grant(context, "R080", holder, f"it had been moved away from {holder.name}")
 
 
 def r072_split_brain(context: RuleContext) -> Decision | None:
     """Keep the IP on the active node if that node and another node both claim it."""
-    if context.best_claimant is None or not context.has_holder_responded:
-        return None
     claimant, holder_name = context.best_claimant, _holder_name(context)
+    if not (claimant and context.has_holder_responded and context.is_in_split_brain(claimant)):
+        return None
     message = (
         f"{holder_name} keeps {_describe_address(context)}: it is still reporting, so "
-        f"{claimant.name}'s claim is a split-brain and is refused; "
-        f"Pacemaker will stop the resource on {claimant.name}"
+        f"{claimant.name}'s claim is a split-brain and is refused"
     )
     return Keep("R072", message)
 
@@ -294,9 +372,13 @@ AUTOMATIC_RULES: tuple[Rule, ...] = (
     r050_no_holder,
     r060_instance_stopping,
     r061_holder_released,
+    r062_witness,
+    r063_fenced,
+    r064_service_down,
     r070_silent,
     r071_quorate_side,
     r073_group,
+    r081_adopt,
     r080_drift,
     r072_split_brain,
     r999_keep,
@@ -338,7 +420,9 @@ def _build_grant(context: RuleContext, rule: str, node: Node, reason: str) -> Gr
     )
     message = f"{node.name} gets {_describe_address(context)}: {reason}"
     grant = Grant(rule, message, context.read_set, node.instance_id, facts=facts)
-    return replace(grant, assumed_interface_id=assumed_id)
+    return replace(
+        grant, assumed_interface_id=assumed_id, is_in_place=bool(context.is_in_metadata(node))
+    )
 
 
 def _describe_address(context: RuleContext) -> str:
@@ -353,7 +437,7 @@ def _holder_name(context: RuleContext) -> str:
 
 # Failover requests.
 #
-# A request moves nothing by itself. If it fails, the other rules move the IP back.
+# A request moves nothing by itself. If it fails, the other rules let the IP follow the service.
 
 
 @dataclass(frozen=True, slots=True)
@@ -395,17 +479,14 @@ def find_claiming_target(context: RuleContext, request: FailoverRequest) -> Node
     """Return the target of a failover request if the target is ready to be granted the IP.
 
     The target must have claimed the IP after both the request and the IP's last change. Its network
-    interface must be able to take the IP. A claim does not count if the arbiter has already refused
-    it, because Pacemaker's start of the resource then fails even if the IP is granted now.
+    interface must be able to take the IP.
 
     Return None if the target is not ready or is already the holder.
     """
     node = context.state.nodes.get(request.target)
     if node is None or node.report is None or node is context.holder:
         return None
-    reply = context.address.replies.get(node.instance_id)
-    was_refused = reply and reply.verdict == REFUSE
-    if was_refused or node.interface_problem(context.address.private_ip_index):
+    if node.interface_problem(context.address.private_ip_index):
         return None
     is_new_claim = node.report.sent_at_ms > max(request.issued_at_ms, context.address.changed_at_ms)
     return node if is_new_claim and context.is_claiming(node) else None
@@ -443,6 +524,32 @@ def find_request_end(context: RuleContext, request: FailoverRequest) -> RequestE
         return RequestEnd(RequestOutcome.TIMED_OUT, summary)
     reason = _find_failure_reason(context, request, target)
     return RequestEnd(RequestOutcome.FAILED, f"{target.name} {reason}") if reason else None
+
+
+def _build_failback_request(
+    context: RuleContext, request: FailoverRequest
+) -> FailoverRequest | None:
+    """Return a request that brings the service back to its IP after EC2 has denied a move.
+
+    Pacemaker does not know that the IP stayed behind, so it would leave the service on the target.
+    Return None if EC2 denied nothing, or if the node that has the IP cannot take over. A failback
+    gets no failback of its own, because the service could then move back and forth forever.
+    """
+    denied = [ip for ip in context.group if ip.is_denied and ip.holder == request.target]
+    if request.is_failback or not denied:
+        return None
+    for node in context.state.verified_nodes.values():
+        has_ip = node.interface_id == denied[0].interface_id and node.instance_id != request.target
+        if has_ip and not target_refusal_reason(context, node, force=False):
+            return FailoverRequest(
+                id=f"{request.id[:58]}-back",  # An ID has at most 63 characters.
+                target=node.instance_id,
+                force=False,
+                issued_at_ms=context.now_ms,
+                until_ms=context.now_ms + request.until_ms - request.issued_at_ms,
+                is_failback=True,
+            )
+    return None
 
 
 def _find_failure_reason(

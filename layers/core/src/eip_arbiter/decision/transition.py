@@ -12,8 +12,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from eip_contract.reply import EC2_DENIED, UNUSABLE_INTERFACE
-
 from eip_arbiter.decision.models import (
     DRIFT_RULE,
     HOUR_MS,
@@ -70,7 +68,9 @@ def _build_next_address(address: Address, change: Change, policy: Policy, now_ms
     if isinstance(change, Update):
         is_stopped = address.target_stopped or change.starts_waiting
         return replace(
-            with_request(address, change.request), replies=change.replies, target_stopped=is_stopped
+            with_request(address, change.request),
+            split_brain_claimant=change.split_brain_claimant,
+            target_stopped=is_stopped,
         )
     deadline_ms = now_ms + policy.move_timeout_ms
     if address.is_location_assumed:
@@ -105,14 +105,7 @@ def _build_next_address(address: Address, change: Change, policy: Policy, now_ms
         discovered_at_ms=0,
         is_foreign=False,
         consecutive_failovers=(recent_failovers + 1) if is_failover else 0,
-        # The stored replies to nodes concern the old grant and are dropped. Two kinds of refusal do
-        # not depend on the grant and are kept: EC2 denied a move to the node, or the node's network
-        # interface cannot take the IP.
-        replies={
-            instance_id: reply
-            for instance_id, reply in address.replies.items()
-            if reply.reason in (EC2_DENIED, UNUSABLE_INTERFACE)
-        },
+        split_brain_claimant=None,
     )
 
 

@@ -26,14 +26,9 @@ from eip_arbiter.health.models import (
     Problem,
     Timeline,
 )
-from eip_arbiter.health.move_warnings import MoveWarning, list_merge_warnings, list_move_warnings
 from eip_arbiter.health.problems import AddressHealth, find_problems, get_outage_key
-from eip_arbiter.health.serving import (
-    find_node_with_ip,
-    is_ip_resource,
-    list_service_resources,
-    observe_service,
-)
+from eip_arbiter.health.readiness import keep_confirmed_members
+from eip_arbiter.health.serving import find_node_with_ip, observe_service
 from eip_arbiter.text import build_command, format_time, join_names, sanitize
 
 FLEET_READ_TIMEOUT_MS = 6_000
@@ -107,24 +102,9 @@ class ClusterHealth:
         return [health for health in self.addresses if find_node_with_ip(health.context) is node]
 
     @property
-    def ips_without_service(self) -> list[str]:
-        """Return the resource names of the IPs to which Pacemaker ties no service."""
-        return [health.context.address.resource for health in self.addresses if _is_bare(health)]
-
-    @property
     def is_unconfirmed(self) -> bool:
         """Return True if the cluster is DOWN, but none of its outages is confirmed."""
         return {p.is_unconfirmed for p in self.problems if p.severity == CRITICAL} == {True}
-
-    @property
-    def merge_warnings(self) -> list[MoveWarning]:
-        """Return a warning for each IP that lacks the settings for a merge of partitions."""
-        return [each for address in self.addresses for each in list_merge_warnings(address.context)]
-
-    @property
-    def move_warnings(self) -> list[MoveWarning]:
-        """Return the risks of a switchover or a failover, which are the same for all IPs."""
-        return list_move_warnings(self.addresses[0].context) if self.addresses else []
 
     @property
     def severity(self) -> str | None:
@@ -143,10 +123,8 @@ class ClusterHealth:
             return f"{self.cluster_id} has no floating IP."
         until_ms = self.silenced_until_ms
         silence = f" Only DOWN alerts are sent until {format_time(until_ms)}." if until_ms else ""
-        summary = f"{self.cluster_id} is ok: {self.describe_services()}, and a failover would work."
-        bare = self.ips_without_service
-        note = f" Pacemaker ties no service to {join_names(bare)}." if bare else ""
-        return f"{summary}{note}{silence}"
+        services = self.describe_services()
+        return f"{self.cluster_id} is ok: {services}, and a standby node is ready.{silence}"
 
     def describe_services(self) -> str:
         """Return where the served IPs and their services run, as in "nginx and eip run on n1"."""
@@ -312,10 +290,10 @@ class HealthChecker:
 
     def check_cluster(self, state: ClusterState, last_check: CheckResult) -> ClusterHealth:
         """Return the current health of a cluster, given its state and its last periodic check."""
-        now_ms = self.clock()
+        now_ms, confirmed = self.clock(), keep_confirmed_members(state)
         addresses = []
         for resource, address in sorted(state.addresses.items()):
-            context = RuleContext(state, address, self.policy, now_ms)
+            context = RuleContext(confirmed, address, self.policy, now_ms)
             had_outage = get_outage_key(context) in last_check.outage_keys
             health = AddressHealth(context, last_check.ec2.get(resource, Ec2Findings()), had_outage)
             if not _is_retired(health):
@@ -333,6 +311,7 @@ class HealthChecker:
         This check is cheap enough to follow every report. It skips an IP whose resource no node
         reports, because that IP might have been taken out of use.
         """
+        state = keep_confirmed_members(state)
         reports = [node.report for node in state.verified_nodes.values() if node.report]
         for name in state.addresses.keys() & {name for each in reports for name in each.resources}:
             context = RuleContext(state, state.addresses[name], self.policy, self.clock())
@@ -340,12 +319,6 @@ class HealthChecker:
             if outage and outage.is_confirmed and context.now_ms - outage.since_ms >= min_age_ms:
                 return True
         return False
-
-
-def _is_bare(health: AddressHealth) -> bool:
-    """Return True if the IP's service is known to consist of nothing but floating IPs."""
-    names = list_service_resources(health.context)
-    return bool(names) and all(is_ip_resource(health.context, name) for name in names)
 
 
 def _is_retired(health: AddressHealth) -> bool:

@@ -29,8 +29,6 @@ SEVERITY_LABELS = {CRITICAL: "DOWN", WARNING: "at risk", INFO: "info", None: "ok
 PROBLEM_KINDS = (
     "down",
     "split-brain",
-    "multiple-active",
-    "former-node",
     "node",
     "failover",
     "maintenance",
@@ -41,7 +39,6 @@ PROBLEM_KINDS = (
     "tags",
     "metadata",
     "unreadable",
-    "inherited-block",
 )
 """The kinds of problems. Each kind is also the anchor of its section in docs/runbook.md.
 
@@ -55,6 +52,11 @@ TIMELINE_STATES = ("ok", "no_data", "at_risk", "moved", "down")
 """The states in a `Timeline`, in increasing order of precedence. Their indexes are stored."""
 TIMELINE_SLOTS, TIMELINE_SLOT_MS = 72, 1_200_000
 """A timeline has 72 slots of 20 minutes, which cover 24 hours and fit on one line of a terminal."""
+OUTAGE_GRACE_MS = 15_000
+"""How long an outage must last before it is alerted. A normal failover takes less time.
+
+The next poll or report can take another 10 s, which keeps the alert within 30 s.
+"""
 MAX_RUN_GAP_MS = 150_000
 """The longest tolerated time between two reconciler runs. A longer gap means missed runs."""
 

@@ -12,8 +12,6 @@ from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.health.readiness import list_reachable_reports, unreachable_reason
 
-STARTS_BEFORE_PROMOTION = "starts_before_promotion"
-LACKS_MERGE_SETTINGS = "lacks_merge_settings"
 NOT_POWERED_OFF = "not_powered_off"
 
 
@@ -22,49 +20,13 @@ class MoveWarning(NamedTuple):
 
     Attributes:
         code: The kind of risk, for programs.
-        resource: The floating IP resource that causes the risk.
+        resource: The followed resource whose move has the risk.
         message: The risk and its remediation, for display.
     """
 
     code: str
     resource: str
     message: str
-
-
-def list_move_warnings(context: RuleContext) -> list[MoveWarning]:
-    """Return the warnings for all floating IPs of the context's cluster.
-
-    The arbiter does not know Pacemaker's colocations, so any IP might move along with the requested
-    one. One node's report is enough.
-    """
-    resources = {
-        name
-        for report in list_reachable_reports(context)
-        for name, resource in report.resources.items()
-        if resource.starts_before_promotion and name in context.state.addresses
-    }
-    return [
-        MoveWarning(
-            STARTS_BEFORE_PROMOTION,
-            name,
-            f"{name} can start before the clone that it follows is promoted, so a failed start "
-            "during a move can lose data. On a cluster node, run: sudo eip-agent setup",
-        )
-        for name in sorted(resources)
-    ]
-
-
-def list_merge_warnings(context: RuleContext) -> list[MoveWarning]:
-    """Return a warning if the context's IP needs `setup` again. Only `doctor` shows it."""
-    name = context.address.resource
-    states = (report.resources.get(name) for report in list_reachable_reports(context))
-    if not any(state and state.lacks_merge_settings for state in states):
-        return []
-    message = (
-        f"{name} lacks the Pacemaker settings that keep its service running when partitions "
-        "merge. On a cluster node, run: sudo eip-agent setup"
-    )
-    return [MoveWarning(LACKS_MERGE_SETTINGS, name, message)]
 
 
 def list_power_off_warnings(context: RuleContext) -> list[MoveWarning]:

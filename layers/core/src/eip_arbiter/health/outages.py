@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from eip_contract.service import INTERRUPTED_STATES, UNKNOWN
 
@@ -14,10 +14,10 @@ from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import Node
 from eip_arbiter.health.models import Ec2Findings
 from eip_arbiter.health.readiness import (
-    format_pacemaker_reason,
     get_reported_resource,
-    is_resource_uncreated,
+    is_resource_unknown,
     is_split_from_holder,
+    keep_confirmed_members,
     list_reachable_reports,
     not_ready_reason,
     unreachable_reason,
@@ -29,8 +29,6 @@ from eip_arbiter.health.serving import (
     observe_service,
 )
 from eip_arbiter.text import format_age, sanitize
-
-_PHRASE_BY_STATE = {"failed": "has failed", "demoting": "is being demoted"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +51,7 @@ def describe_switchover_blocker(context: RuleContext, target: Node) -> str | Non
 
     The holder must be healthy, in contact with the target, and serving every IP of the group.
     """
+    context = replace(context, state=keep_confirmed_members(context.state))
     holder = context.holder
     if holder is None:
         return f"no node has {context.address.ip}"
@@ -72,18 +71,30 @@ def find_outage(context: RuleContext, findings: Ec2Findings) -> Outage | None:
     Missing information alone does not confirm an outage, because a holder might still be serving
     while its agent is not reporting or cannot query Pacemaker.
     """
-    address, node = context.address, find_node_with_ip(context)
-    if is_resource_uncreated(context):
+    node = find_node_with_ip(context)
+    if is_resource_unknown(context):
         return None
     if ungranted := find_ungranted_node(context):
         return _find_service_outage(context, ungranted)
     if node is None:
-        unassigned = Outage(f"{address.ip} is not assigned to any node", address.changed_at_ms)
-        # No node has the IP. If the IP is on a network interface outside the cluster, it might be
-        # served there, so only an IP without any interface counts as an outage.
-        return None if address.interface_id else unassigned
+        return _find_unassigned_outage(context)
     outage = _find_node_outage(context, node) or find_address_outage(context, findings)
     return outage or _find_service_outage(context, node)
+
+
+def _find_unassigned_outage(context: RuleContext) -> Outage | None:
+    """Return the outage of an IP that is on no member of the cluster, or None.
+
+    If the IP is on another network interface, it might be served there. That is an outage only if
+    Pacemaker runs the service on a member, and the arbiter is not just waiting for a first report.
+    """
+    address = context.address
+    if not address.interface_id:
+        return Outage(f"{address.ip} is not assigned to any node", address.changed_at_ms)
+    is_waiting = liveness.in_use_reason(context.state, address, context.now_ms)
+    if not context.claimants or (is_waiting and not address.is_foreign):
+        return None
+    return Outage(f"{address.ip} is in use outside the cluster", 0)
 
 
 def _find_node_outage(context: RuleContext, node: Node) -> Outage | None:
@@ -147,7 +158,11 @@ def find_address_outage(context: RuleContext, findings: Ec2Findings) -> Outage |
         has_moved = context.location is context.holder or is_misplaced
         reason = f"traffic for {ip} goes to {holder_name}, which is not running {address.resource}"
         return Outage(reason, 0) if has_moved else None
-    if context.is_moving and ip not in (metadata_ips or ()):
+    # A report from before the move might show the IP from the node's previous time as the holder.
+    has_arrived = (
+        report and report.sent_at_ms > address.changed_at_ms and ip in (metadata_ips or ())
+    )
+    if context.is_moving and not has_arrived:
         failure = "refused to move" if address.is_denied else "has not moved"
         suffix = " because of API rate limiting" if address.throttled else ""
         if code := findings.dry_run_errors.get(address.holder or ""):
@@ -193,8 +208,10 @@ def _find_service_outage(context: RuleContext, node: Node) -> Outage | None:
     """
     reported, resource = get_reported_resource(context, node), context.address.resource
     observed, is_reachable = observe_service(context, node), not unreachable_reason(context, node)
-    if observed.state == UNKNOWN and reported.never_started and node.report and is_reachable:
-        reason = f"Pacemaker has not started {resource} on {node.name} since that node booted"
+    if observed.state == UNKNOWN and reported.is_presumed_stopped and node.report and is_reachable:
+        reason = (
+            f"{resource} is presumed to be stopped on {node.name}, which cannot query Pacemaker"
+        )
         return Outage(reason, node.report.sent_at_ms - reported.for_ms, is_confirmed=False)
     if observed.state not in INTERRUPTED_STATES:
         return None
@@ -202,11 +219,9 @@ def _find_service_outage(context: RuleContext, node: Node) -> Outage | None:
     since_ms = observed.since_ms and max(observed.since_ms, context.address.changed_at_ms)
     if is_reachable and reported.state == "starting":
         return Outage(f"{node.name} is starting {resource}", since_ms)
-    if is_reachable and reported.state in ("stopped", "failed"):
+    if is_reachable and reported.state in ("stopped", "failed") and observed.state != "starting":
         reason = not_ready_reason(context, node) or f"is not running {resource}"
         return Outage(f"{node.name} {reason}", since_ms)
-    phrase = _PHRASE_BY_STATE.get(observed.state, f"is {observed.state}")
+    phrase = "has failed" if observed.state == "failed" else f"is {observed.state}"
     fact = f"{observed.resource or 'a resource of the service'} {phrase} there"
-    is_explained = is_reachable and reported.could_run is False
-    suffix = format_pacemaker_reason(reported) if is_explained else ""
-    return Outage(f"{node.name} has the floating IP, but {fact}{suffix}", since_ms)
+    return Outage(f"{node.name} has the floating IP, but {fact}", since_ms)

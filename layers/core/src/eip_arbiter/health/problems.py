@@ -18,21 +18,19 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
-from functools import cached_property, partial
+from functools import cached_property
 from typing import Any
 
-from eip_contract.fencing import FENCED
-from eip_contract.report import OUTAGE_GRACE_MS
-from eip_contract.service import DISABLED, RUNNING, UNMANAGED
+from eip_contract.service import DISABLED, INTERRUPTED_STATES, RUNNING, UNMANAGED
 
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import HOUR_MS, ClusterState, FailoverRequest, Node
 from eip_arbiter.health import outages, readiness
-from eip_arbiter.health.duplicates import build_repair, find_duplicate, find_member_inheriting_block
 from eip_arbiter.health.models import (
     CRITICAL,
     INFO,
+    OUTAGE_GRACE_MS,
     PLANNED_KINDS,
     PROBLEM_KINDS,
     SEVERITIES,
@@ -43,11 +41,7 @@ from eip_arbiter.health.models import (
 )
 from eip_arbiter.health.move_warnings import list_power_off_warnings
 from eip_arbiter.health.outages import Outage
-from eip_arbiter.health.readiness import (
-    find_witness_of_lost_aws,
-    is_excluded_on_purpose,
-    unreachable_reason,
-)
+from eip_arbiter.health.readiness import is_excluded_on_purpose, unreachable_reason
 from eip_arbiter.health.remediation import (
     Repair,
     build_node_diagnosis,
@@ -57,14 +51,13 @@ from eip_arbiter.health.remediation import (
     find_outage_repair,
     find_outage_wait,
     find_repair,
-    suggest_move,
     suggest_remediation,
 )
 from eip_arbiter.health.serving import (
     Observation,
-    find_disabled_resource,
     find_node_with_ip,
-    has_left_arbiter,
+    is_disabled,
+    is_recovering,
     is_resource_deleted,
     list_possible_group,
     list_service_resources,
@@ -87,7 +80,7 @@ SAME_FAULT_WINDOW_MS = 300_000
 """How much later than another problem a problem can begin and still stem from the same fault."""
 _EFFECTS_BY_CAUSE = {
     "down": ("node", "failover", "split-brain", "maintenance"),
-    "split-brain": ("node", "failover", "multiple-active"),
+    "split-brain": ("node", "failover"),
     "failover-pending": ("node", "failover"),
     "maintenance": ("node", "failover"),
 }
@@ -113,7 +106,7 @@ class AddressHealth:
 
     @cached_property
     def readiness(self) -> readiness.Readiness:
-        """Return the prediction of whether the IP would fail over if its holder failed now."""
+        """Return whether a standby node is ready to take over the IP."""
         return readiness.check_readiness(self.context, self.findings)
 
     @cached_property
@@ -158,7 +151,7 @@ class AddressHealth:
     def _is_in_switchover(self) -> bool:
         """Return True if the service was running until an operator's recent request moved it."""
         request, interruption = self.context.request_address.request, self.interruption
-        if not (request and interruption) or self.had_outage:
+        if not (request and interruption) or request.is_failback or self.had_outage:
             return False
         is_earlier = 0 < interruption.since_ms < request.issued_at_ms
         return not is_earlier and self.context.now_ms - request.issued_at_ms < SWITCHOVER_MS
@@ -168,7 +161,7 @@ class AddressHealth:
         """Return the name of a resource of the service that an operator has stopped, or None."""
         if self.observation.state == DISABLED and not self.interruption:
             return self.observation.resource or "a resource of the service"
-        return None if self.serving == "yes" else find_disabled_resource(self.context)
+        return self.context.address.resource if self.is_stopped_on_purpose else None
 
     @property
     def out_of_use_reason(self) -> str | None:
@@ -177,8 +170,6 @@ class AddressHealth:
             return None
         if self.disabled_resource:
             return f"{self.disabled_resource} was disabled in Pacemaker"
-        if has_left_arbiter(self.context):
-            return "the cluster has left the arbiter"
         if is_resource_deleted(self.context) and not self.interruption:
             return f"{self.context.address.resource} was deleted from Pacemaker"
         return None
@@ -186,23 +177,7 @@ class AddressHealth:
     @property
     def is_stopped_on_purpose(self) -> bool:
         """Return True if the IP's resource is stopped because its service is disabled."""
-        return self.serving != "yes" and find_disabled_resource(self.context) is not None
-
-    @cached_property
-    def running_nodes(self) -> list[str]:
-        """Return the sorted names of the reachable nodes that are running the IP's resource.
-
-        A standby node counts only if it has reported since the IP last moved. The previous holder
-        might have died while running the resource, and its last report would still show the
-        resource as running.
-        """
-        context, moved_at_ms = self.context, self.context.address.changed_at_ms
-        return sorted(
-            node.name
-            for node in context.state.verified_nodes.values()
-            if context.resource_state(node) == "started" and not unreachable_reason(context, node)
-            if node is context.holder or (node.report and node.report.sent_at_ms > moved_at_ms)
-        )
+        return self.serving != "yes" and is_disabled(self.context)
 
     def describe_role(self, node: Node) -> str:
         """Return a node's role in this IP's service, for display.
@@ -210,7 +185,7 @@ class AddressHealth:
         The role is "active" for a node that runs the whole service, and "standby" for a node that
         could take over. Other nodes are "not reporting", "not ready", "not serving" their IP,
         "running without IP" or in "standby mode", or have a state and a resource as their role, as
-        in "failed: nginx" or "starting: eip". The losing node of a split-brain is "IP refused".
+        in "failed: nginx" or "starting: eip".
         """
         context, reported = self.context, readiness.get_reported_resource(self.context, node)
         if node.report is None or unreachable_reason(context, node):
@@ -218,9 +193,8 @@ class AddressHealth:
         observed = observe_service(context, node)
         if observed.state == RUNNING:
             return "active" if node is find_node_with_ip(context) else "running without IP"
-        if reported.failed_resource:
-            was_refused = readiness.was_refused_in_split_brain(context, node)
-            return "IP refused" if was_refused else sanitize(f"failed: {reported.failed_resource}")
+        if failed := readiness.get_current_failure(context, node):
+            return sanitize(f"failed: {failed}")
         if self.is_stopped_on_purpose:
             observed = Observation(DISABLED, self.disabled_resource or "")
         if observed.state == DISABLED or reported.state in ("started", "starting", "failed"):
@@ -231,16 +205,10 @@ class AddressHealth:
 
     @property
     def failover(self) -> str:
-        """Return whether a failover would work now: "yes", "no" or "unknown"."""
-        if (
-            self.outage
-            or self.interruption
-            or len(self.running_nodes) > 1
-            or find_duplicate(self.context)
-            or describe_stuck_fencing(self.context)
-        ):
+        """Return whether a standby node is ready to take over: "yes", "no" or "unknown"."""
+        if self.outage or self.interruption or describe_stuck_fencing(self.context):
             return "no"
-        # The prediction is unreliable while an operator's failover request is moving the service.
+        # `could_run` is unreliable while an operator's failover request is moving the service.
         if self.context.request_address.request:
             return "unknown"
         return self.readiness.verdict
@@ -314,14 +282,12 @@ def _find_root_cause(problem: Problem, by_key: dict[str, Problem], cause_kinds: 
     """Return the key of the problem that ultimately caused `problem`, or "" if there is none.
 
     `by_key` contains all of the cluster's problems. The first candidates are the problems whose
-    kind is in `cause_kinds` and, according to `_EFFECTS_BY_CAUSE`, can cause `problem`. For a
-    node's problem, the next candidate is that node's removal from Corosync. The last candidate is
-    the problem that `problem.cause` already names.
+    kind is in `cause_kinds` and, according to `_EFFECTS_BY_CAUSE`, can cause `problem`. The last
+    candidate is the problem that `problem.cause` already names.
     """
     kinds = [kind for kind in cause_kinds if problem.kind in _EFFECTS_BY_CAUSE[kind]]
     candidates = (other for kind in kinds for other in by_key.values() if other.kind == kind)
-    former_key = replace(problem, kind="former-node").key if problem.kind == "node" else ""
-    for cause in filter(None, (*candidates, by_key.get(former_key), by_key.get(problem.cause))):
+    for cause in filter(None, (*candidates, by_key.get(problem.cause))):
         # An effect gets no alert of its own, so a wrong cause would hide a new problem. Accept a
         # candidate unless it is much older than `problem` and is either a node problem or silenced.
         is_much_older = problem.since_ms - cause.since_ms > SAME_FAULT_WINDOW_MS
@@ -364,18 +330,13 @@ def _choose_outage_grace_ms(health: AddressHealth, remediation: Mapping[str, Any
     """Return how long an outage must last before it is alerted. A recovery gets more time."""
     context, address = health.context, health.context.address
     request = context.request_address.request
-    if request and context.now_ms - request.issued_at_ms >= SWITCHOVER_MS:
-        return OUTAGE_GRACE_MS
-    # The agent reports a missing service only after it has waited for a recovery itself.
-    missing = readiness.get_holder_resource(context).missing_service
-    if missing and missing.is_fault and health.running_nodes:
+    # A request alone is no recovery, and a switchover that has taken this long is overdue.
+    if request and (
+        not is_recovering(context) or context.now_ms - request.issued_at_ms >= SWITCHOVER_MS
+    ):
         return OUTAGE_GRACE_MS
     # Corosync's timeout and fencing can take minutes, and the recovery only begins after them.
-    if (
-        (wait := find_outage_wait(context, health.findings))
-        and wait.stage != FENCED
-        and not request
-    ):
+    if find_outage_wait(context, health.findings) and not request:
         return OUTAGE_GRACE_MS
     move_age_ms = context.now_ms - address.changed_at_ms
     is_in_progress = (
@@ -396,7 +357,7 @@ class _ProblemFinder:
     The results might contain the same key more than once. `find_problems` merges and sorts them.
 
     Attributes:
-        state: The cluster's state.
+        state: The cluster's state. Unlike the contexts' state, it lists the joining instances.
         addresses: The health of each floating IP that is still in use.
         last_check: The stored result of the last periodic check of the cluster.
         cli_options: The options that select this deployment. They end with `--region REGION`.
@@ -410,7 +371,8 @@ class _ProblemFinder:
     def find_all(self, now_ms: int) -> Iterator[Problem]:
         """Yield all problems of the cluster, its floating IPs and its nodes."""
         tag_errors = [sanitize(error) for error in self.last_check.tag_errors]
-        reports = [node.report for node in self.state.verified_nodes.values() if node.report]
+        members = readiness.keep_confirmed_members(self.state).verified_nodes.values()
+        reports = [node.report for node in members if node.report]
         is_in_use = any(now_ms - report.sent_at_ms < HOUR_MS for report in reports)
         # A missing floating IP is a problem only if a node has reported within the last hour.
         if is_in_use and not self.state.addresses:
@@ -419,8 +381,7 @@ class _ProblemFinder:
             yield self._build("tags", "", message, reason, *tag_errors, severity=WARNING)
         for health in self.addresses:
             yield from self._check_service(health)
-            yield from self._check_duplicates(health)
-            yield from self._check_split_brain(health.context)
+            yield from self._check_split_brain(health)
             # During an outage, node problems are reported as effects of the outage.
             outage_key = get_outage_key(health.context) if health.outage else ""
             for problem in (*self._check_holder(health), *self._check_standbys(health)):
@@ -437,7 +398,14 @@ class _ProblemFinder:
         """Yield problems for an outage and a pending failover request."""
         context, address = health.context, health.context.address
         service = get_service_name(context)
-        if readiness.is_awaiting_setup(context):
+        if readiness.is_resource_unknown(context):
+            message = f"Pacemaker has no resource named {address.resource}"
+            advice = (
+                "create it, or run eip-arbiter join again with --address and the right --resource"
+            )
+            problem = self._build("setup", address.resource, message, advice)
+            yield replace(problem, remediation={"action": "setup"}, command="eip-agent doctor")
+        elif readiness.is_externally_managed(context):
             message = f"joined, but {address.resource} is not set up yet"
             advice = "run eip-agent setup as root on the node that runs the service"
             problem = self._build("setup", address.resource, message, advice)
@@ -454,6 +422,8 @@ class _ProblemFinder:
         if request := address.request:
             target = context.node_name(request.target)
             message = f"the service is being moved to {target} at an operator's request"
+            if request.is_failback:
+                message = f"the service is being moved back to {target}, because EC2 denied a move"
             # The request needs to name the resource only if the cluster has several IPs.
             selector = {"resource": address.resource} if len(self.state.addresses) > 1 else {}
             remediation = {"action": "cancel", **selector}
@@ -495,63 +465,34 @@ class _ProblemFinder:
             grace_ms=_choose_outage_grace_ms(health, remediation),
         )
 
-    def _check_duplicates(self, health: AddressHealth) -> Iterator[Problem]:
-        """Yield problems for a service that is active on multiple nodes, or that would stay so."""
-        context, address = health.context, health.context.address
-        service = get_service_name(context)
-        build = partial(
-            self._build, "multiple-active", service, severity=WARNING, grace_ms=URGENT_GRACE_MS
-        )
-        if duplicate := find_duplicate(context):
-            names = join_names(duplicate.nodes) if duplicate.nodes else "multiple nodes"
-            message = f"the service of {address.resource} is active on multiple nodes"
-            details = [sanitize(f"the resource {duplicate.resource} is active on {names}")]
-            if duplicate.is_blocked:
-                details.append("the service is blocked, so Pacemaker does not recover it")
-            # The EC2 findings are newer than the duplicate if the last check had this problem too.
-            alert = self.last_check.alerts.get(build(message).key)
-            findings = health.findings if alert and not alert.cleared_at_ms else None
-            yield build(message, *details, repair=build_repair(context, findings))
-        elif len(health.running_nodes) > 1:
-            # No agent sees both instances, for example because they are in different partitions.
-            names = join_names(health.running_nodes)
-            message = f"{address.resource} is active on {names} at the same time"
-            location = f"{context.node_name(address.holder)} has the floating IP"
-            yield build(message, location, "stop the service on every other node")
-        if member := find_member_inheriting_block(context):
-            message = f"a member of the group of {address.resource} inherits multiple-active=block"
-            impact = sanitize(
-                f"after a partition, Pacemaker would not stop a duplicate of {member}"
-            )
-            repair = Repair("repeat the setup as root on a node", "eip-agent setup")
-            yield self._build(
-                "inherited-block", service, message, impact, severity=WARNING, repair=repair
-            )
-
-    def _check_split_brain(self, context: RuleContext) -> Iterator[Problem]:
+    def _check_split_brain(self, health: AddressHealth) -> Iterator[Problem]:
         """Yield a problem if the holder runs the service and standby nodes cannot reach it."""
-        holder = context.holder
+        context, holder = health.context, health.context.holder
         if holder is None or unreachable_reason(context, holder) or not context.is_claiming(holder):
             return
         standbys = readiness.list_standby_nodes(context)
-        names = [node.name for node in standbys if readiness.is_split_from_holder(context, node)]
-        if names:
-            message = f"split-brain, {join_names(names)} cannot reach {holder.name}"
-            details = [f"{holder.name} keeps the floating IP"]
-            details += [wait.message] if (wait := find_wait(context)) else []
-            repair = build_split_brain_repair(context, holder)
-            # If another node has requested the IP, the time at which the arbiter refused that
-            # request is used as the start of the split-brain. Otherwise, the start is unknown (0).
-            refusal = context.address.replies.get(context.address.split_brain_claimant or "")
-            problem = self._build(
-                "split-brain", "", message, *details, severity=WARNING, repair=repair
-            )
-            yield replace(
-                problem,
-                since_ms=refusal.at_ms if refusal else 0,
-                grace_ms=URGENT_GRACE_MS,
-                wait_stage=wait.stage if wait else "",
-            )
+        nodes = [node for node in standbys if readiness.is_split_from_holder(context, node)]
+        if not nodes:
+            return
+        wait = find_wait(context)
+        impact = "the service can run on both sides for as long as the partition lasts"
+        loss_times_ms = (
+            report.sent_at_ms - report.suspects[holder.name]
+            for node in nodes
+            if (report := node.report) and holder.name in report.suspects
+        )
+        yield self._build(
+            "split-brain",
+            "",
+            f"split-brain, {join_names(node.name for node in nodes)} cannot reach {holder.name}",
+            f"{holder.name} has the floating IP",
+            wait.message if wait else impact,
+            severity=WARNING,
+            repair=build_split_brain_repair(context, holder, is_served=health.serving == "yes"),
+            since_ms=min(loss_times_ms, default=0),
+            grace_ms=URGENT_GRACE_MS,
+            wait_stage=wait.stage if wait else "",
+        )
 
     def _check_holder(self, health: AddressHealth) -> Iterator[Problem]:
         """Yield a problem if the IP's holder is unhealthy or is not running the service."""
@@ -563,6 +504,7 @@ class _ProblemFinder:
         # During an outage, or while a move waits for its target to run the service, another problem
         # already shows that the service is not running. This method then does not repeat that.
         is_explained = health.interruption or context.move_blocked_by
+        is_interrupted = observe_service(context, node).state in INTERRUPTED_STATES
         # Below, `could_run` is False if Pacemaker would not run the resource on this node, and None
         # if that is unknown. False is expected while a failover request is moving the service away.
         reason = unreachable_reason(context, node) or context.unavailable_reason(node)
@@ -571,12 +513,11 @@ class _ProblemFinder:
         if reason is None and reported.state == "unknown":
             advice = "Check the resources setting of its agent"
             reason = f"does not report the state of {resource}. {advice}"
-        elif reason is None and reported.missing_service and reported.missing_service.is_unknown:
-            reason = f"cannot determine whether the service of {resource} is running"
+        elif reason is None and reported.is_missing:
+            reason = f"has no Pacemaker resource named {resource}"
         elif reason is None and reported.could_run is False and not context.request_address.request:
-            suffix = readiness.format_pacemaker_reason(reported)
-            reason = f"has the floating IP but cannot keep running {resource}{suffix}"
-        elif reason is None and reported.state != "started" and not is_explained:
+            reason = f"has the floating IP, but {readiness.cannot_run_reason(context, node)}"
+        elif reason is None and is_interrupted and not is_explained:
             reason = f"is not running {resource}"
         elif reason is None and health.serving == "unknown" and not is_explained:
             is_unmanaged = health.observation.state == UNMANAGED  # That has its own problem.
@@ -587,10 +528,12 @@ class _ProblemFinder:
 
     def _check_standbys(self, health: AddressHealth) -> Iterator[Problem]:
         """Yield problems for standby nodes that cannot take over and for a blocked failover."""
-        context, prediction = health.context, health.readiness
+        context, result = health.context, health.readiness
         is_planned = context.request_address.request is not None or health.is_stopped_on_purpose
         # Before setup, no failover is expected to work unless another agent runs the resource.
-        is_planned |= context.holder is None and readiness.is_awaiting_setup(context)
+        is_planned |= context.holder is None and (
+            readiness.is_externally_managed(context) or readiness.is_resource_unknown(context)
+        )
         # Faulty nodes are sorted before nodes that are excluded on purpose. The loop records the
         # first warning in `first_warning_key`, and later problems can name that warning as their
         # cause. The key is "" until there is a warning.
@@ -598,12 +541,12 @@ class _ProblemFinder:
         standbys.sort(key=lambda node: is_excluded_on_purpose(context, node, health.findings))
         first_warning_key = ""
         for node in standbys:
-            reason = prediction.node_reasons.get(node.instance_id)
+            reason = result.node_reasons.get(node.instance_id)
             is_intended = is_excluded_on_purpose(context, node, health.findings)
             # A node gets a warning if it blocks the failover. An unreachable or partitioned node
             # gets a warning even if another node can still take over.
             is_serious = (
-                node.instance_id in prediction.blocking_nodes
+                node.instance_id in result.blocking_nodes
                 or unreachable_reason(context, node)
                 or readiness.partitioned_reason(context, node)
             )
@@ -619,21 +562,16 @@ class _ProblemFinder:
             elif not reason and (fault := context.unavailable_reason(node)):
                 message = f"{node.name} is unhealthy, but Pacemaker would let it take over"
                 yield self._build_for_node(health, node, message, fault, severity=WARNING)
-        if prediction.reason and not prediction.blocking_nodes and not is_planned:
+        if result.reason and not result.blocking_nodes and not is_planned:
             message = "a failover would not work"
-            if prediction.verdict != "no":
+            if result.verdict != "no":
                 message = "it is unknown whether a failover would work"
-            # A faulty standby node can be the cause, for example if Pacemaker would lose quorum
-            # without that node. A faulty node never explains why the IP has lost its tag.
-            cause = "" if health.findings.is_untagged else first_warning_key
             service = get_service_name(context)
-            yield self._build(
-                "failover", service, message, prediction.reason, severity=WARNING, cause=cause
-            )
+            yield self._build("failover", service, message, result.reason, severity=WARNING)
 
     def _check_cluster_wide(self, context: RuleContext) -> Iterator[Problem]:
         """Yield the problems that do not depend on a specific floating IP."""
-        state = self.state
+        state = context.state
         reachable = [
             (node, node.report)
             for node in state.verified_nodes.values()
@@ -641,26 +579,16 @@ class _ProblemFinder:
         ]
         if reachable and all(report.pacemaker_state == "maintenance" for _, report in reachable):
             message = "Pacemaker is in maintenance mode and will not fail over"
-            repairs = (find_repair(context, node, Ec2Findings()) for node, _ in reachable)
-            repair = next(filter(None, repairs), None)
+            repair = build_node_diagnosis(reachable[0][0])
             yield self._build("maintenance", "", message, severity=WARNING, repair=repair)
         # A node reports `public_ips` as None if the instance metadata service did not respond.
         for node in (node for node, report in reachable if report.public_ips is None):
             message = f"{node.name} cannot read its instance metadata"
             impact = "the node cannot detect that a floating IP was manually moved away from it"
             yield self._build("metadata", node.instance_id, message, impact)
-        # Only an active node's list counts, because a former node can have any configuration.
-        holders = {address.holder for address in state.addresses.values()}
-        active_reports = [report for node, report in reachable if node.instance_id in holders]
-        former_ids = {id_ for report in active_reports for id_ in report.unconfigured} - holders
         for instance_id, node in state.nodes.items():
             if instance_id not in state.verified_nodes and not liveness.shutdown_state(node):
                 yield self._build_for_unverified(context, node)
-            elif instance_id in former_ids and instance_id in state.verified_nodes:
-                message = f"{node.name} ({instance_id}) is not in the Corosync node list"
-                impact = "it can still get the floating IP until you remove it from the arbiter"
-                problem = self._build("former-node", instance_id, message, impact, severity=WARNING)
-                yield replace(problem, remediation={"action": "remove-node", "node": instance_id})
             elif node.tag_errors:
                 message = f"{node.name} has an invalid tag"
                 yield self._build("tags", instance_id, message, sanitize(node.tag_errors))
@@ -681,12 +609,6 @@ class _ProblemFinder:
             advice = f"check that {node.instance_id} and its agent are running"
         elif readiness.partitioned_reason(context, node):
             fields["zone"] = node.zone
-        if witness := find_witness_of_lost_aws(context, node):
-            reason += f", but {witness} sees that its agent is running and cannot reach AWS"
-            repair, advice = None, f"check the routes and the permissions of {node.instance_id}"
-            if node is context.holder and (move := suggest_move(context, health.findings)):
-                fields |= {"remediation": move, "grace_ms": URGENT_GRACE_MS}
-                advice = "clients might be cut off too. If they cannot connect, request a failover"
         if liveness.shutdown_state(node) == "terminated" and node is not context.holder:
             fields["remediation"] = {"action": "remove-node", "node": node.instance_id}
             advice = "replace the instance"
@@ -713,7 +635,11 @@ class _ProblemFinder:
             status += f" and last reported {format_age(context.now_ms - node.report.sent_at_ms)}"
         impact = "it cannot get the floating IP"
         advice = "if it is a copy of a node, stop its agent and remove its eip-arbiter:cluster tag"
-        if instance_id in self.state.membership.removed:
+        if instance_id in self.state.membership.joining:
+            message = f"{instance_id} reports that it joined, but no member has confirmed that"
+            status = "its reports do not count toward the cluster's status"
+            impact = "it can get the floating IP only if no standby node is available"
+        elif instance_id in self.state.membership.removed:
             message = f"{instance_id} was removed from {cluster_id} but still has its tag"
             advice = "unless it will rejoin, stop its agent and remove its eip-arbiter:cluster tag"
         return self._build("unverified", instance_id, message, status, impact, advice)

@@ -1,4 +1,4 @@
-"""Predict whether a failover of one floating IP would work now.
+"""Check whether a standby node is ready to take over one floating IP.
 
 `check_readiness` is the entry point. The functions take a `RuleContext`, which holds the cluster
 state, the IP and the current time. Some also take the `Ec2Findings` from the last check of EC2.
@@ -7,18 +7,15 @@ Terms:
 
 - The *holder* is the node that the arbiter has assigned the IP to. During a move, it is the move's
   target. Every other node is a *standby node*.
-- The *resource* is the Pacemaker resource that represents the IP.
+- The *resource* is the Pacemaker resource that the IP follows.
 - A node *claims* the IP by reporting that Pacemaker is starting or running the resource there.
 - A node *suspects* a peer after it loses contact with that peer in Corosync.
 - A *failover request* is an operator's request to move the service to a specific node.
 - A *dry run* asks EC2 whether a move of the IP to a node would be allowed, without moving the IP.
 
-A node's report includes two predictions by Pacemaker, each of which is None if it is unknown:
-
-- `could_run` is True if Pacemaker would run the resource on this node in a failover, and False if
-  it would not.
-- `next_node` names the node that would run the resource if the holder failed. It is "" if no node
-  would run the resource.
+Each node reports `could_run`, which is whether Pacemaker would run the service there if it were
+banned from all other nodes. That does not cover quorum and fencing after a failure of the holder,
+and it does not show which node Pacemaker would choose.
 
 Functions whose names end in `_reason` return a phrase that follows a node's name in a message, such
 as "is in standby mode".
@@ -29,53 +26,44 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 
-from eip_contract.reply import SPLIT_BRAIN
-from eip_contract.report import ReasonCode, ResourceState
-from eip_contract.validation import SUBJECT_PATTERN
+from eip_contract.report import ResourceState
 
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
-from eip_arbiter.decision.models import LastReport, Node
+from eip_arbiter.decision.models import ClusterState, LastReport, Node
 from eip_arbiter.health.models import Ec2Findings
-from eip_arbiter.text import join_names, quote_untrusted, sanitize
-
-OVERRIDDEN_BY_FORCE = frozenset(
-    {
-        ReasonCode.BANNED_BY_COMMAND,
-        ReasonCode.DEPENDENCY_BANNED_BY_COMMAND,
-        ReasonCode.NODE_STANDBY,
-        ReasonCode.RESOURCE_FAILED,
-        ReasonCode.START_RETRYING,
-    }
-)
-"""The reason codes that a forced failover can override. Each explains why a resource cannot run."""
-UNMET_REQUIREMENTS = (ReasonCode.AGENT_MISSING, ReasonCode.INTERFACE_MISSING)
-"""The faults of a node that its agent detects before Pacemaker does."""
+from eip_arbiter.text import join_names, sanitize
 
 
 @dataclass(frozen=True, slots=True)
 class Readiness:
-    """A prediction of whether a floating IP would fail over if its holder failed now.
+    """Whether a standby node is ready to take over a floating IP.
 
     Attributes:
         verdict: "yes", "no" or "unknown".
         node_reasons: Why a standby node cannot take over, by instance ID. Each reason is a phrase
             that follows the node's name. Nodes that are ready have no entry.
-        next_nodes: Each standby node's prediction of where Pacemaker would start the resource. The
-            key is the name of the predicting node. The value is the name of the predicted node, or
-            "" if the resource would not start.
-        blocking_nodes: The instance IDs of the standby nodes that cause a verdict of "no".
+        blocking_nodes: The instance IDs of the standby nodes that keep the verdict from being
+            "yes".
         reason: An explanation of the verdict beyond `node_reasons`, or "" if there is none.
     """
 
     verdict: str = "yes"
     node_reasons: Mapping[str, str] = field(default_factory=dict)
-    next_nodes: Mapping[str, str] = field(default_factory=dict)
     blocking_nodes: Collection[str] = ()
     reason: str = ""
 
 
 # The condition of individual nodes.
+
+
+def keep_confirmed_members(state: ClusterState) -> ClusterState:
+    """Return the state in which the instances that only claim to have joined are unverified.
+
+    Any tagged instance can make that claim. Health checks use this state, so that such an
+    instance's reports can neither hide a problem nor cause one. A holder is always verified.
+    """
+    return replace(state, membership=replace(state.membership, joining=()))
 
 
 def list_standby_nodes(context: RuleContext) -> list[Node]:
@@ -122,7 +110,7 @@ def not_ready_reason(
         or context.cannot_start_reason(node)
         or context.unsuitable_reason(node)
         or partitioned_reason(context, node)
-        or cannot_run_reason(context, node)
+        or (None if context.is_claiming(node) else cannot_run_reason(context, node))
         or context.cannot_take_over_reason(node)
     )
     if dry_run_error and not reason:
@@ -143,14 +131,6 @@ def unreachable_reason(context: RuleContext, node: Node) -> str | None:
     return f"has not reported since {peer.name} lost contact with it" if peer else None
 
 
-def find_witness_of_lost_aws(context: RuleContext, node: Node) -> str | None:
-    """Return the name of a peer that sees the agent of a silent node failing to reach AWS."""
-    if context.is_fresh(node) or liveness.shutdown_state(node):
-        return None
-    peers = (peer for peer in list_reachable_reports(context) if node.name not in peer.suspects)
-    return next((peer.node_name for peer in peers if node.name in peer.peers_without_aws), None)
-
-
 def partitioned_reason(context: RuleContext, node: Node) -> str | None:
     """Return a reason if the node has lost both quorum and contact with the holder.
 
@@ -168,39 +148,22 @@ def partitioned_reason(context: RuleContext, node: Node) -> str | None:
 def cannot_run_reason(context: RuleContext, node: Node) -> str | None:
     """Return a reason if Pacemaker would not run the IP's resource on the node, or else None."""
     reported = get_reported_resource(context, node)
-    if reported.could_run is not False or _is_chosen_by_pacemaker(context, node):
+    if reported.could_run is not False:
         return None
-    if (
-        SUBJECT_PATTERN.match(failed := reported.failed_resource)
-        and failed != context.address.resource
-    ):
-        return f"cannot run {context.address.resource}, because {failed} failed on {node.name}"
-    return f"cannot run {context.address.resource}{format_pacemaker_reason(reported)}"
+    fact = f"Pacemaker would not run {context.address.resource} on {node.name}"
+    failure = f", and {name} failed on {node.name}" if (name := reported.failed_resource) else ""
+    return f"is not eligible: {fact}{failure}"
 
 
-def _is_chosen_by_pacemaker(context: RuleContext, node: Node) -> bool:
-    """Return True if the node claims the IP, or has stopped doing so only because of a split-brain.
+def get_current_failure(context: RuleContext, node: Node) -> str:
+    """Return the name of a failed resource on a node that cannot run the service, or "".
 
-    Pacemaker records a refused start as a failure, and so predicts that the node cannot run the
-    resource. However, the node's agent clears that failure as soon as the holder fails.
+    Pacemaker keeps the record of a failure until a cleanup, even if it has recovered the resource.
+    The record alone is therefore no fault.
     """
-    return context.is_claiming(node) or was_refused_in_split_brain(context, node)
-
-
-def was_refused_in_split_brain(context: RuleContext, node: Node) -> bool:
-    """Return True if the node's failure is only a start that the arbiter has refused."""
     reported = get_reported_resource(context, node)
-    failed = context.state.addresses.get(reported.reason_subject)
-    reply = failed.replies.get(node.instance_id) if failed else None
-    was_refused = reply is not None and reply.reason == SPLIT_BRAIN
-    has_failed = reported.reason_code is ReasonCode.RESOURCE_FAILED
-    return has_failed and was_refused
-
-
-def format_pacemaker_reason(reported: ResourceState) -> str:
-    """Return the reported explanation as a suffix for a message, or "" if there is none."""
-    source = "its agent" if reported.reason_code in UNMET_REQUIREMENTS else "Pacemaker"
-    return f": {source} reports {quote_untrusted(reported.reason)}" if reported.reason else ""
+    is_current = reported.could_run is False or reported.state == "failed"
+    return reported.failed_resource if is_current else ""
 
 
 def is_split_from_holder(context: RuleContext, node: Node) -> bool:
@@ -234,78 +197,59 @@ def is_excluded_on_purpose(context: RuleContext, node: Node, findings: Ec2Findin
     )
     if fault or node.instance_id in findings.dry_run_errors:
         return False
-    reported = get_reported_resource(context, node)
-    # If Pacemaker would not run the resource and the reason is unknown, the cause might be a
-    # failure. Treat that case as a fault, so that the node's problem is not hidden.
-    if reported.could_run is False and reported.reason_code is None:
-        return False
-    has_failed = reported.reason_code in (ReasonCode.RESOURCE_FAILED, ReasonCode.START_RETRYING)
-    return not (
-        reported.state == "failed" or has_failed or reported.reason_code in UNMET_REQUIREMENTS
-    )
+    return not (context.resource_state(node) == "failed" or get_current_failure(context, node))
 
 
 # Failover readiness.
 
 
-def is_awaiting_setup(context: RuleContext) -> bool:
-    """Return True if the cluster has joined, but `eip-agent setup` has not run for this IP.
-
-    Either another resource agent still manages the IP, or its resource has not been created. A
-    cluster that is leaving also uses another resource agent, but it needs no setup.
-    """
+def is_externally_managed(context: RuleContext) -> bool:
+    """Return True if another resource agent moves the IP, as it does before `eip-agent setup`."""
     reports = list_reachable_reports(context)
-    is_external = any(context.address.resource in report.externally_managed for report in reports)
-    is_leaving = any(report.is_uninstalled for report in reports) or liveness.has_left(
-        context.holder
-    )
-    return (is_external and not is_leaving) or is_resource_uncreated(context)
+    return any(context.address.resource in report.externally_managed for report in reports)
 
 
-def is_resource_uncreated(context: RuleContext) -> bool:
-    """Return True if the IP's resource does not exist yet. After a grant, it counts as deleted."""
+def is_resource_unknown(context: RuleContext) -> bool:
+    """Return True if the IP has never had a resource. After a grant, it counts as deleted."""
     nodes = filter(context.is_fresh, context.state.verified_nodes.values())
-    return not (context.address.rule or context.holder) and any(
-        get_reported_resource(context, node).reason_code is ReasonCode.RESOURCE_MISSING
-        # Setup creates the resource in maintenance mode, so it cannot start until that mode ends.
-        or (node.report and node.report.pacemaker_state == "maintenance")
-        for node in nodes
-    )
+    is_missing = any(get_reported_resource(context, node).is_missing for node in nodes)
+    return is_missing and not (context.address.rule or context.holder)
 
 
 def check_readiness(context: RuleContext, findings: Ec2Findings) -> Readiness:
-    """Predict whether the IP would fail over if its holder failed now."""
+    """Return whether a standby node could run the service and get the IP."""
     standbys = list_standby_nodes(context)
     node_reasons = {
         node.instance_id: reason
         for node in standbys
         if (reason := not_ready_reason(context, node, findings))
     }
-    ready = {node.name: node for node in standbys if node.instance_id not in node_reasons}
-    next_nodes = _predict_next_nodes(context, ready)
-    result = Readiness("no", node_reasons, next_nodes)
+    ready = [node for node in standbys if node.instance_id not in node_reasons]
+    result = Readiness("no", node_reasons)
     if blocker := _describe_failover_blocker(context, findings):
         return replace(result, reason=blocker)
     if not ready:
         return replace(result, blocking_nodes=tuple(node_reasons))
-    # Pacemaker chooses where the service starts. The failover therefore fails if any standby node
-    # predicts that Pacemaker would choose a node that is not ready, or no node at all.
-    if unusable := {reporter: name for reporter, name in next_nodes.items() if name not in ready}:
-        blocking = [node.instance_id for node in standbys if node.name in unusable.values()]
-        reporter = min(unusable)
-        reason = _describe_bad_placement(context, reporter, unusable[reporter])
-        return replace(result, blocking_nodes=blocking, reason=reason)
-    # The verdict is "yes" only if there is a predicted node and every predicted node has reported
-    # whether it could run the resource. Otherwise, the verdict is "unknown".
-    targets = [ready[name] for name in next_nodes.values()]
-    unconfirmed = [node for node in targets if not _has_prediction(context, node)]
-    if not targets:
-        unconfirmed = list(ready.values())
-    reason = _describe_missing_prediction(context, unconfirmed[0]) if unconfirmed else ""
+    # Pacemaker chooses among the nodes without regard to the IP, and the service then stays there.
+    if unusable := [n.instance_id for n in standbys if _might_run_without_ip(context, n, findings)]:
+        return replace(result, verdict="unknown", blocking_nodes=unusable)
+    reason = ""
+    if not any(
+        context.is_claiming(n) or get_reported_resource(context, n).could_run for n in ready
+    ):
+        question = f"whether Pacemaker would run {context.address.resource} there"
+        reason = f"{ready[0].name} has not reported {question}"
     if findings.describe_error:
         error = sanitize(findings.describe_error)
         reason = f"the location of the floating IP could not be read from EC2: {error}"
     return replace(result, verdict="unknown" if reason else "yes", reason=reason)
+
+
+def _might_run_without_ip(context: RuleContext, node: Node, findings: Ec2Findings) -> bool:
+    """Return True if Pacemaker might start the service on a node that cannot get the IP."""
+    is_excluded = context.cannot_start_reason(node) or cannot_run_reason(context, node)
+    is_unusable = context.ineligible_reason(node) or node.instance_id in findings.dry_run_errors
+    return bool(is_unusable and not is_excluded)
 
 
 def _describe_failover_blocker(context: RuleContext, findings: Ec2Findings) -> str | None:
@@ -342,57 +286,3 @@ def _describe_unfinished_move(context: RuleContext) -> str | None:
     elapsed_ms = context.now_ms - address.changed_at_ms
     is_overdue = context.is_moving and elapsed_ms >= context.policy.move_timeout_ms
     return f"EC2 has not confirmed the move to {target}" if is_overdue else None
-
-
-def _predict_next_nodes(context: RuleContext, ready: Mapping[str, Node]) -> dict[str, str]:
-    """Return where each standby node expects Pacemaker to start the resource if the holder fails.
-
-    The result maps the name of the reporting node to the name of the predicted node, or to "" if
-    the resource would not start. `ready` contains the nodes that can take over, by name.
-    """
-    next_nodes = {}
-    standbys = list_standby_nodes(context)
-    ineligible = {node.name for node in standbys if context.ineligible_reason(node)}
-    for node in standbys:
-        if unreachable_reason(context, node) or partitioned_reason(context, node):
-            continue
-        reported = get_reported_resource(context, node)
-        predicted = node.name if _is_chosen_by_pacemaker(context, node) else reported.next_node
-        # Use only a prediction that exists and does not name the holder. A prediction that names
-        # the holder does not show what would happen if the holder failed.
-        if predicted not in (None, context.node_name(context.address.holder)):
-            # The arbiter never gives the IP to an ineligible node automatically. A start on such a
-            # node fails, and Pacemaker then tries another node. Assume that Pacemaker ends up on
-            # the ready node whose name sorts first.
-            next_nodes[node.name] = (
-                min(ready) if ready and predicted in ineligible else (predicted or "")
-            )
-    return next_nodes
-
-
-def _has_prediction(context: RuleContext, node: Node) -> bool:
-    """Return True if the node has reported whether Pacemaker could run the resource on it."""
-    return context.is_claiming(node) or get_reported_resource(context, node).could_run is not None
-
-
-def _describe_missing_prediction(context: RuleContext, node: Node) -> str:
-    """Return a message that the node has not reported where Pacemaker would start the resource."""
-    reported, resource = get_reported_resource(context, node), context.address.resource
-    suffix = f": its agent reports {quote_untrusted(reported.reason)}" if reported.reason else ""
-    return f"{node.name} has not yet reported where Pacemaker would start {resource}{suffix}"
-
-
-def _describe_bad_placement(context: RuleContext, reporter: str, target: str) -> str:
-    """Return a message that Pacemaker would start the resource on an unusable node, or not at all.
-
-    `reporter` is the name of the node that made the prediction. `target` is the name of the
-    predicted node, or "" if the resource would not start.
-    """
-    resource = context.address.resource
-    if target:
-        prediction = f"Pacemaker on {reporter} would start {resource} on {target}"
-        return f"{prediction}, which cannot get the floating IP"
-    node = next(node for node in list_standby_nodes(context) if node.name == reporter)
-    reason = get_reported_resource(context, node).reason
-    suffix = f": it reports {quote_untrusted(reason)}" if reason else ""
-    return f"Pacemaker on {reporter} would not start {resource} on any node{suffix}"

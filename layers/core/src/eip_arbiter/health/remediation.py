@@ -6,12 +6,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from contextlib import suppress
 from typing import Any, NamedTuple
 
-from eip_contract.fencing import FENCED
-from eip_contract.report import ReasonCode
-from eip_contract.validation import SUBJECT_PATTERN
+from eip_contract.fencing import FAILED
+from eip_contract.service import INTERRUPTED_STATES
 
 from eip_arbiter.decision import liveness, rules
 from eip_arbiter.decision.context import RuleContext
@@ -19,9 +17,8 @@ from eip_arbiter.decision.models import Node
 from eip_arbiter.health.models import Ec2Findings
 from eip_arbiter.health.outages import Outage, find_address_outage
 from eip_arbiter.health.readiness import (
-    OVERRIDDEN_BY_FORCE,
-    UNMET_REQUIREMENTS,
     Readiness,
+    get_current_failure,
     get_holder_resource,
     get_reported_resource,
     list_reachable_reports,
@@ -30,47 +27,9 @@ from eip_arbiter.health.readiness import (
     unreachable_reason,
 )
 from eip_arbiter.health.serving import is_recovering, observe_service
-from eip_arbiter.health.waits import STUCK_STAGES, Wait, find_wait
+from eip_arbiter.health.waits import Wait, find_wait
 from eip_arbiter.ports import TAG_CLUSTER, TAG_PRIVATE_IP_PREFIX, UNAUTHORIZED
-from eip_arbiter.text import defang_links, join_names
-
-_CLEAR_BAN = (
-    "resource {subject} is banned from {node}",
-    "crm_resource --clear --resource {subject} --node {node_argument}",
-)
-_REPAIRS: Mapping[ReasonCode | None, tuple[str, str]] = {
-    ReasonCode.RESOURCE_FAILED: (
-        "a cleanup makes Pacemaker retry the failed resource {subject}",
-        "crm_resource --cleanup --resource {subject}",
-    ),
-    ReasonCode.BANNED_BY_COMMAND: _CLEAR_BAN,
-    ReasonCode.DEPENDENCY_BANNED_BY_COMMAND: _CLEAR_BAN,
-    ReasonCode.BANNED_BY_CONSTRAINT: (
-        "delete the constraint if it is unintended (with crmsh: crm configure delete {subject})",
-        "pcs constraint delete {subject}",
-    ),
-    ReasonCode.RESOURCE_BLOCKED: (
-        "stop the blocked resource manually first",
-        "crm_resource --cleanup",
-    ),
-    ReasonCode.AGENT_MISSING: ("install the missing resource agent", "eip-agent doctor"),
-    ReasonCode.INTERFACE_MISSING: (
-        "the nic parameter must name an interface that {node} has. The doctor shows how to set it",
-        "eip-agent doctor",
-    ),
-    ReasonCode.MAINTENANCE_MODE: (
-        "end maintenance mode when the work is finished",
-        "crm_attribute --name maintenance-mode --delete",
-    ),
-    ReasonCode.NODE_MAINTENANCE: (
-        "end the maintenance of {node} when the work is finished",
-        "crm_attribute --node {node_argument} --name maintenance --delete",
-    ),
-}
-"""Templates for the advice and the command, for each reason code that has a known fix.
-
-Pacemaker's own tools are preferred, because a cluster has either pcs or crmsh.
-"""
+from eip_arbiter.text import join_names
 
 
 class Repair(NamedTuple):
@@ -97,19 +56,20 @@ def explain_outage(
     context: RuleContext, findings: Ec2Findings, outage: Outage, readiness: Readiness
 ) -> list[str]:
     """Return messages that state the cause of an outage, and why no standby node has taken over."""
-    holder, failures = context.holder, find_failed_resources(context)
+    failures = find_failed_resources(context)
     messages = []
     for resource in dict.fromkeys(failures.values()):
         names = sorted(context.node_name(id_) for id_ in failures if failures[id_] == resource)
         messages.append(f"{resource} failed on {join_names(names)}")
     if context.address.holder not in failures or find_address_outage(context, findings):
         messages.insert(0, outage.reason)
-    missing = get_holder_resource(context).missing_service
     if wait := find_outage_wait(context, findings):
         messages.append(wait.message)
-    elif holder and missing and missing.is_fault and not _find_node_command(context, holder):
-        messages.append(f"Look for the cause in the logs of Pacemaker on {holder.name}")
-    return [*messages, *_explain_no_takeover(context, readiness)]
+    return [
+        *messages,
+        *_describe_unverified_runs(context),
+        *_explain_no_takeover(context, readiness),
+    ]
 
 
 def find_failed_resources(context: RuleContext) -> dict[str, str]:
@@ -117,9 +77,24 @@ def find_failed_resources(context: RuleContext) -> dict[str, str]:
     return {
         node.instance_id: name
         for node in filter(None, (context.holder, *list_standby_nodes(context)))
-        if SUBJECT_PATTERN.match(name := get_reported_resource(context, node).failed_resource)
+        if (name := get_current_failure(context, node))
         if not unreachable_reason(context, node) and context.resource_state(node) != "starting"
     }
+
+
+def _describe_unverified_runs(context: RuleContext) -> list[str]:
+    """Return a message for each node that runs the service, but is not a confirmed member."""
+    state, resource = context.state, context.address.resource
+    states = (report.resources.get(resource) for report in list_reachable_reports(context))
+    names = {name for each in states if each and each.service for name in each.service.active_on}
+    names -= {node.name for node in state.verified_nodes.values()}
+    fact = "is not a confirmed member of the cluster"
+    # An instance's own report is only a hint, for the case that no member can see the instance.
+    return [f"Pacemaker runs {resource} on {name}, which {fact}" for name in sorted(names)] or [
+        f"{instance_id} reports that it runs {resource}, but {fact}"
+        for instance_id, node in sorted(state.nodes.items())
+        if instance_id not in state.verified_nodes and context.is_claiming(node)
+    ]
 
 
 def _explain_no_takeover(context: RuleContext, readiness: Readiness) -> list[str]:
@@ -129,9 +104,9 @@ def _explain_no_takeover(context: RuleContext, readiness: Readiness) -> list[str
         reason = readiness.node_reasons.get(node.instance_id)
         if node.instance_id in failures:
             reason = context.unavailable_reason(node) or context.unsuitable_reason(node)
-        elif context.is_claiming(node) and not reason:
-            is_running = get_reported_resource(context, node).state == "started"
-            reason = f"is {'running' if is_running else 'starting'} {context.address.resource}"
+        elif context.is_claiming(node) and not unreachable_reason(context, node):
+            verb = "running" if context.resource_state(node) == "started" else "starting"
+            reason = f"is {verb} {context.address.resource}" + (f", but {reason}" if reason else "")
         messages += [f"{node.name} {reason}"] if reason else []
     # `readiness.reason` applies to the failover as a whole. It is added only if no move is in
     # progress, because during a move it would repeat the reason for the outage.
@@ -149,18 +124,19 @@ def suggest_remediation(context: RuleContext, findings: Ec2Findings) -> dict[str
     is_ip_misplaced = find_address_outage(context, findings) is not None
     standbys = list_standby_nodes(context)
     if wait := find_outage_wait(context, findings):
-        return {"action": "doctor" if wait.stage in STUCK_STAGES else "status"}
+        return {"action": "doctor" if wait.stage == FAILED else "status"}
     nodes = [*standbys, context.holder] if context.holder else standbys
-    is_in_transition = is_recovering(context) or any(
-        observe_service(context, node).state in ("starting", "stopping", "demoting")
-        for node in nodes
+    is_in_transition = (
+        is_recovering(context)
+        or any(observe_service(context, node).state in ("starting", "stopping") for node in nodes)
+        or context.best_claimant  # The arbiter is about to move the IP to that node.
     )
     if is_ip_misplaced or is_in_transition or context.request_address.request:
         return {"action": "doctor" if is_ip_misplaced else "status"}
-    # If Pacemaker keeps the IP on a node without its service, the predictions omit the stopped
-    # resource. Nothing then shows that a forced failover would start it.
+    # If Pacemaker keeps the followed resource on a node without the rest of its service, nothing
+    # shows that a forced failover would start the rest.
     reported = get_holder_resource(context)
-    if reported.missing_service and reported.could_run is not False:
+    if reported.state == "started" and reported.could_run is not False:
         return {"action": "doctor"}
     # Sort the ready nodes first, because an operator might have excluded the others on purpose.
     nodes.sort(key=lambda node: bool(not_ready_reason(context, node)))
@@ -168,12 +144,6 @@ def suggest_remediation(context: RuleContext, findings: Ec2Findings) -> dict[str
     if target is None or _is_free_to_take_over(context, target):
         return {"action": "doctor"}
     return {**_build_failover(context, target), "force": True}
-
-
-def suggest_move(context: RuleContext, findings: Ec2Findings) -> dict[str, Any] | None:
-    """Return the API request for an ordinary failover, or None if no standby node is ready."""
-    ready = (n for n in list_standby_nodes(context) if not not_ready_reason(context, n, findings))
-    return next((_build_failover(context, node) for node in ready), None)
 
 
 def _build_failover(context: RuleContext, target: Node) -> dict[str, Any]:
@@ -185,24 +155,15 @@ def _build_failover(context: RuleContext, target: Node) -> dict[str, Any]:
     return {"action": "failover", "target": name, **selector}
 
 
-def _is_requesting_ip(context: RuleContext, node: Node) -> bool:
-    """Return True if the node is reachable and needs the IP to start or run the service.
-
-    A node also counts if its start failed and Pacemaker still bans the resource from the node
-    because of that failure. The report's `claim` field stays set during such a ban.
-    """
-    return not unreachable_reason(context, node) and (
-        context.is_claiming(node) or get_reported_resource(context, node).claim is not None
-    )
-
-
 def _is_free_to_take_over(context: RuleContext, node: Node) -> bool:
-    """Return True if the holder has left the partition and no obstacle for the node is known."""
-    report, holder, reported = node.report, context.holder, get_reported_resource(context, node)
+    """Return True if the holder has left the partition and no obstacle for the node is known.
+
+    That is the normal state between the end of fencing and the start of the service.
+    """
+    report, holder = node.report, context.holder
     if report is None or holder is None or holder.name in report.members:
         return False
-    is_held_back = reported.reason_code or _is_requesting_ip(context, node) or not report.quorate
-    return reported.could_run is not False and not (is_held_back or not_ready_reason(context, node))
+    return report.quorate and not not_ready_reason(context, node)
 
 
 def _can_force_failover(context: RuleContext, node: Node, findings: Ec2Findings) -> bool:
@@ -218,11 +179,11 @@ def _can_force_failover(context: RuleContext, node: Node, findings: Ec2Findings)
         or rules.is_group_served_by(context, node)
     ):
         return False
-    if reported.reason_code is None:
-        # Without a reason code, recommend the node unless a prediction is negative. A `could_run`
-        # of False rules out this node, and a `next_node` of "" rules out every node.
-        return reported.could_run is not False and reported.next_node != ""
-    return reported.reason_code in OVERRIDDEN_BY_FORCE
+    # A forced failover does not create quorum. Of the obstacles that it clears, reports show only
+    # standby mode and failures.
+    report = node.report
+    is_clearable = reported.failed_resource or (report and report.pacemaker_state == "standby")
+    return bool(report and report.quorate and (reported.could_run is not False or is_clearable))
 
 
 def find_outage_repair(
@@ -240,7 +201,12 @@ def find_outage_repair(
     nodes = [context.holder] if context.holder else []
     # A repaired standby node would not get the IP while the IP is misplaced.
     if not find_address_outage(context, findings):
-        nodes += [n for n in list_standby_nodes(context) if not context.ineligible_reason(n)]
+        standbys = list_standby_nodes(context)
+        # A node that already runs the service lacks only a usable network interface.
+        for node in filter(context.is_claiming, standbys):
+            if repair := _find_private_ip_repair(context, node):
+                return repair
+        nodes += [node for node in standbys if not context.ineligible_reason(node)]
     if "target" in remediation:
         # The target can serve soon, so do not wait for a boot or change any other standby node.
         preferred = (context.holder, *context.state.find_nodes(remediation["target"]))
@@ -260,7 +226,7 @@ def _find_fencing_repair(wait: Wait) -> Repair | None:
 
     The command changes nothing, because a wrong `stonith_admin --confirm` can corrupt data.
     """
-    if wait.stage not in STUCK_STAGES:
+    if wait.stage != FAILED:
         return None
     advice = (
         "check the fence device and its permissions. A forced failover does not skip fencing. "
@@ -269,18 +235,19 @@ def _find_fencing_repair(wait: Wait) -> Repair | None:
     return Repair(advice, "stonith_admin --history '*' --verbose")
 
 
-def build_split_brain_repair(context: RuleContext, holder: Node) -> Repair:
+def build_split_brain_repair(context: RuleContext, holder: Node, *, is_served: bool) -> Repair:
     """Return the command that shows why fencing is stuck, or which of Corosync's links are down."""
     wait = find_wait(context)
     if wait and (repair := _find_fencing_repair(wait)):
         return repair
     check = f"the network between the nodes {_format_location(holder)}"
     advice = (
-        "if the nodes share or replicate data and none was fenced, power off the nodes that cannot "
+        "if the nodes share or replicate data, power off the nodes that cannot "
         f"reach {holder.name} before you repair the network. Check {check}"
     )
-    # If the holder is about to be fenced or has no quorum, only the other nodes can serve.
-    if (wait and wait.stage != FENCED) or context.is_in_minority(holder):
+    # The other nodes are needed if the holder has no quorum, does not serve or might be fenced.
+    has_fencing = any(report.fencing for report in list_reachable_reports(context))
+    if wait or has_fencing or context.is_in_minority(holder) or not is_served:
         advice = f"check {check}"
     return Repair(advice, "corosync-cfgtool -s")
 
@@ -293,7 +260,7 @@ def _format_location(node: Node) -> str:
 def find_repair(context: RuleContext, node: Node, findings: Ec2Findings) -> Repair | None:
     """Return the fix for the fault that keeps a node from serving, or None if it is unknown."""
     # Starting the instance now could keep the fence agent from ever seeing it stopped.
-    if (wait := find_wait(context, node)) and wait.stage != FENCED:
+    if wait := find_wait(context, node):
         return _find_fencing_repair(wait)
     if liveness.shutdown_state(node) in ("stopping", "stopped"):
         # If the whole cluster is off, one node alone would not get quorum.
@@ -305,7 +272,7 @@ def find_repair(context: RuleContext, node: Node, findings: Ec2Findings) -> Repa
     if not unreachable_reason(context, node) and (repair := _find_private_ip_repair(context, node)):
         return repair
     # A standby node gets no new dry run until its other faults are fixed. On the holder, the denied
-    # move comes first, because it makes the start of the IP's resource fail.
+    # move comes first, because no client can reach the node until EC2 allows the move.
     # An outage can be alerted before a dry run shows the error, so the usual error is assumed.
     assumed_error = UNAUTHORIZED if node is context.holder and context.address.is_denied else None
     is_denied = findings.dry_run_errors.get(node.instance_id, assumed_error) == UNAUTHORIZED
@@ -319,8 +286,20 @@ def find_repair(context: RuleContext, node: Node, findings: Ec2Findings) -> Repa
         tag = f"Key={TAG_CLUSTER},Value={context.state.cluster_id}"
         options = f"--tags {tag} --resources {node.instance_id} {node.interface_id}"
         return Repair(advice, f"aws ec2 create-tags {options}", needs_region=True)
-    advice, command = _find_node_command(context, node) or ("", "")
-    return Repair(f"{advice}. Fix this {_format_location(node)}", command) if command else None
+    if fix := _find_node_command(context, node):
+        advice, command = fix
+        return Repair(f"{advice}. Fix this {_format_location(node)}", command)
+    return build_node_diagnosis(node) if _has_pacemaker_fault(context, node) else None
+
+
+def _has_pacemaker_fault(context: RuleContext, node: Node) -> bool:
+    """Return True if the node reports that its service is broken, or that it could not run it."""
+    reported = get_reported_resource(context, node)
+    is_partial = (
+        reported.state == "started" and observe_service(context, node).state in INTERRUPTED_STATES
+    )
+    has_fault = is_partial or reported.state == "failed" or reported.could_run is False
+    return has_fault and not unreachable_reason(context, node)
 
 
 def _find_private_ip_repair(context: RuleContext, node: Node) -> Repair | None:
@@ -344,15 +323,14 @@ def _find_private_ip_repair(context: RuleContext, node: Node) -> Repair | None:
 
 
 def build_node_diagnosis(node: Node) -> Repair:
-    """Return the command that shows how to fix a fault that the arbiter knows no repair for."""
+    """Return the command that lists a node's bans, failed actions and other faults."""
     return Repair(f"diagnose this {_format_location(node)}", "eip-agent doctor")
 
 
 def _find_node_command(context: RuleContext, node: Node) -> tuple[str, str] | None:
     """Return advice and the command that fixes a node when run on it, or None if there is none.
 
-    The node might be compromised. A command therefore contains no text from a report except names
-    that a shell cannot interpret, that are not options, and that email does not turn into links.
+    The node might be compromised, so a command contains no text from a report.
     """
     if node.report is None or unreachable_reason(context, node):
         # A node that its peers have lost has more than a stopped agent.
@@ -361,25 +339,11 @@ def _find_node_command(context: RuleContext, node: Node) -> tuple[str, str] | No
         advice = "if the instance is running, its agent is stopped or cannot reach AWS"
         is_off = liveness.shutdown_state(node) or (node.report and is_lost)
         return None if is_off else (advice, "systemctl restart eip-agent")
-    reported = get_reported_resource(context, node)
-    # The other repairs would only let Pacemaker try a start that is certain to fail.
-    if reported.reason_code in UNMET_REQUIREMENTS:
-        advice, command = _REPAIRS[reported.reason_code]
-        return advice.format(node=node.name), command
     # If a failure with on-fail=standby caused the standby mode, only a cleanup ends it.
-    if node.report.pacemaker_state == "standby" and not reported.failed_resource:
+    if node.report.pacemaker_state == "standby" and not get_current_failure(context, node):
         return "end standby mode when the node is ready", "crm_standby --delete"
     if node.report.pacemaker_state == "offline":
         return "start Pacemaker when the node is ready", "systemctl start pacemaker"
-    code = ReasonCode.RESOURCE_FAILED if reported.failed_resource else reported.reason_code
-    subject = reported.failed_resource or reported.reason_subject
-    values = {"node": node.name}
-    values["node_argument"] = "$(crm_node --name)" if "." in node.name else node.name
-    if SUBJECT_PATTERN.match(subject) and defang_links(subject) == subject:
-        values["subject"] = subject
-    with suppress(KeyError):  # The code has no repair, or its repair needs a usable subject.
-        advice, command = (template.format_map(values) for template in _REPAIRS[code])
-        return advice, command
     # Only the operator knows which monitor sets the attribute. `crm_mon` hides health attributes.
     advice = "find the red health attribute, and repair the fault that its monitor detected"
     return (advice, "cibadmin --query | grep '#health'") if node.report.health_failures else None

@@ -4,7 +4,7 @@ The status, the alerts, the dashboard and the metrics share one definition, with
 
 - *Serving*: a current report shows every resource of the service started or promoted on the node
   that has the IP. The report can come from that node or from a peer.
-- *Not serving*: a resource is stopped, failed, starting, stopping or being demoted there, or the
+- *Not serving*: a resource is stopped, failed, starting, stopping or unpromoted there, or the
   node is down, or the IP is somewhere else. `health.outages` describes these cases.
 - *Unknown*: there is no evidence either way. That is never "ok", and never ends an outage.
 
@@ -15,9 +15,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from eip_contract.report import OUTAGE_GRACE_MS, ReasonCode, ResourceState
-from eip_contract.service import DISABLED, SERVICE_STATES, UNKNOWN, keep_valid_name
+from eip_contract.report import ResourceState
+from eip_contract.service import INTERRUPTED_STATES, UNKNOWN
 
+from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import Address, LastReport, Node
 from eip_arbiter.health.readiness import (
@@ -85,13 +86,16 @@ def _has_ip_without_grant(context: RuleContext, node: Node) -> bool:
 def observe_service(context: RuleContext, node: Node) -> Observation:
     """Return the state of the IP's service on a node, from its own report or else from a peer's."""
     report, name = node.report, context.address.resource
-    unknown_since_ms = report.sent_at_ms if report else 0
+    own, unknown_since_ms = Observation(), report.sent_at_ms if report else 0
     if report and not unreachable_reason(context, node):
         reported = get_reported_resource(context, node)
         own = _read_own_report(report, reported, name)
-        if own.state != UNKNOWN:
+        # The IP can move to a node on a peer's evidence, just after that node's agent has died.
+        predates_move = node is context.holder and report.sent_at_ms < context.address.changed_at_ms
+        if own.state == UNKNOWN:
+            unknown_since_ms -= reported.for_ms
+        elif not (predates_move and reported.state in liveness.NOT_RUNNING_STATES):
             return own
-        unknown_since_ms -= reported.for_ms
     # A peer's older report might predate the event that made the node's own state unknown.
     peers = [
         peer
@@ -101,25 +105,21 @@ def observe_service(context: RuleContext, node: Node) -> Observation:
     ]
     peers.sort(key=lambda peer: peer.sent_at_ms, reverse=True)
     views = (_read_service_status(peer, node.name, name) for peer in peers)
-    return next((view for view in views if view.state != UNKNOWN), Observation())
+    return next((view for view in views if view.state != UNKNOWN), own)
 
 
 def _read_own_report(report: LastReport, reported: ResourceState, name: str) -> Observation:
     """Return the state of the service of the resource `name` on the node that sent the report."""
-    if reported.state == "unknown" or reported.reason_code is ReasonCode.RESOURCE_MISSING:
+    if reported.state == "unknown" or reported.is_missing:
         return Observation()
     observed = _read_service_status(report, report.node_name, name)
-    since_ms = report.sent_at_ms - reported.for_ms
-    # The agent learns of each start and stop of the IP's resource before Pacemaker shows it.
-    if reported.state != "started":
-        return Observation(reported.state, name, observed.since_ms or since_ms)
-    missing = reported.missing_service
-    if reported.service or not missing or report.pacemaker_state not in _JOINED_STATES:
+    if reported.state == "started":
         return observed
-    # An agent that cannot observe the service keeps reporting a lasting fault, or else "unknown".
-    state = missing.state if missing.state in SERVICE_STATES else UNKNOWN
-    since_ms = max(since_ms, report.sent_at_ms - OUTAGE_GRACE_MS)
-    return Observation(state, keep_valid_name(missing.resource), since_ms)
+    since_ms = observed.since_ms or report.sent_at_ms - reported.for_ms
+    # The service's state is more specific. For example, it shows a promotion that is in progress.
+    if observed.state in INTERRUPTED_STATES:
+        return Observation(observed.state, observed.resource, since_ms)
+    return Observation(reported.state, name, since_ms)
 
 
 def _read_service_status(report: LastReport, node_name: str, name: str) -> Observation:
@@ -134,16 +134,11 @@ def _read_service_status(report: LastReport, node_name: str, name: str) -> Obser
 
 
 def list_service_resources(context: RuleContext) -> tuple[str, ...]:
-    """Return the names of the service's resources with the IPs last, or () if they are unknown."""
+    """Return the names of the service's resources (followed ones last), or () if unknown."""
     node = find_node_with_ip(context)
     service = get_reported_resource(context, node).service if node else None
     names = service.resources if service else ()
-    return tuple(sorted(names, key=lambda name: is_ip_resource(context, name)))
-
-
-def is_ip_resource(context: RuleContext, name: str) -> bool:
-    """Return True for a floating IP's resource, and for the local address that setup adds to it."""
-    return not context.state.addresses.keys().isdisjoint((name, name.removesuffix("-local")))
+    return tuple(sorted(names, key=lambda name: name in context.state.addresses))
 
 
 def list_possible_group(context: RuleContext) -> tuple[Address, ...]:
@@ -167,8 +162,8 @@ def is_recovering(context: RuleContext) -> bool:
     return any(each.service and each.service.is_recovering for each in _list_states(context))
 
 
-def find_disabled_resource(context: RuleContext) -> str | None:
-    """Return the resource whose disabling keeps the IP's resource stopped, or None.
+def is_disabled(context: RuleContext) -> bool:
+    """Return True if an operator has stopped the IP's resource or a resource that it depends on.
 
     The node that has the IP decides. Another node counts only if that node cannot read Pacemaker,
     because an operator can disable the service in just one partition to end a split-brain.
@@ -182,31 +177,16 @@ def find_disabled_resource(context: RuleContext) -> str | None:
     nodes = context.state.verified_nodes.values()
     if not states and nodes and all(map(context.is_fresh, nodes)):
         services = (get_reported_resource(context, each).service for each in nodes)
-        return name if all(service and service.is_disabled for service in services) else None
+        return all(service and service.is_disabled for service in services)
     is_joined = node and node.report and node.report.pacemaker_state in _JOINED_STATES
     if node and is_joined and not unreachable_reason(context, node):
         states = [get_reported_resource(context, node)]
-    for each in states:
-        is_disabled = each.service and each.service.is_disabled
-        if is_disabled or each.reason_code is ReasonCode.RESOURCE_DISABLED:
-            missing = each.missing_service
-            part = missing.resource if missing and missing.state == DISABLED else ""
-            return keep_valid_name(part) or name
-    return None
-
-
-def has_left_arbiter(context: RuleContext) -> bool:
-    """Return True if no node reports anymore, and the last agent to stop was being uninstalled."""
-    reports = (node.report for node in context.state.verified_nodes.values() if node.report)
-    last = max(reports, key=lambda report: report.sent_at_ms, default=None)
-    remaining = [report for report in list_reachable_reports(context) if not report.is_uninstalled]
-    return bool(last and last.is_uninstalled and not remaining)
+    return any(each.service and each.service.is_disabled for each in states)
 
 
 def is_resource_deleted(context: RuleContext) -> bool:
     """Return True if all nodes that can read Pacemaker report that the IP has no resource."""
-    codes = {each.reason_code for each in _list_states(context) if each.state != "unknown"}
-    return codes == {ReasonCode.RESOURCE_MISSING}
+    return {each.is_missing for each in _list_states(context) if each.state != "unknown"} == {True}
 
 
 def _list_states(context: RuleContext) -> list[ResourceState]:

@@ -9,24 +9,20 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from eip_contract.fencing import FAILED, FENCED, OVERDUE, PENDING, REQUIRED
+from eip_contract.fencing import FAILED, PENDING, REQUIRED
 
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import LastReport, Node
 from eip_arbiter.health.readiness import unreachable_reason
 
 COROSYNC = "corosync"
-STUCK_STAGES = (FAILED, OVERDUE)
-"""The stages that probably do not end without an operator."""
 MAX_COROSYNC_WAIT_MS = 300_000
 """After this time, Corosync's timeout no longer explains why an unreachable node is a member."""
 _MESSAGES = {
     FAILED: "Pacemaker failed to fence {}, and recovers nothing until fencing succeeds",
-    OVERDUE: "Pacemaker has not finished fencing {} after several minutes",
     PENDING: "Pacemaker is fencing {}, and continues when that is done",
     REQUIRED: "Pacemaker is waiting for the fencing of {}",
     COROSYNC: "Pacemaker is waiting for Corosync's timeout to declare {} lost",
-    FENCED: "Pacemaker has fenced {}",
 }
 """The message for each stage, most important first."""
 
@@ -35,7 +31,7 @@ class Wait(NamedTuple):
     """A step that Pacemaker must complete before it recovers resources.
 
     Attributes:
-        stage: `COROSYNC` or one of `FENCING_STATES`.
+        stage: `COROSYNC` or one of `UNCLEAN_STATES`.
         node_name: The name of the lost or unclean node.
         witness: The node that has reported the wait.
     """
@@ -68,9 +64,9 @@ def _get_rank(wait: Wait) -> tuple[bool, int]:
 
 
 def describe_stuck_fencing(context: RuleContext) -> str | None:
-    """Return a message if failed or overdue fencing would hold up a failover, or else None."""
+    """Return a message if failed fencing would hold up a failover, or else None."""
     wait = find_wait(context)
-    return wait.message if wait and wait.stage in STUCK_STAGES else None
+    return wait.message if wait and wait.stage == FAILED else None
 
 
 def _list_stages(report: LastReport) -> Iterator[tuple[str, str]]:

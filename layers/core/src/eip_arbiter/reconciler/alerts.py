@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from eip_contract.report import OUTAGE_GRACE_MS
+from eip_contract.fencing import FAILED
 
 from eip_arbiter.arbitration.notifications import (
     PROBLEM_OPENED,
@@ -25,10 +25,16 @@ from eip_arbiter.arbitration.notifications import (
 )
 from eip_arbiter.decision.models import HOUR_MS
 from eip_arbiter.health.checker import ClusterHealth
-from eip_arbiter.health.models import PLANNED_KINDS, SEVERITIES, AlertState, CheckResult, Problem
+from eip_arbiter.health.models import (
+    OUTAGE_GRACE_MS,
+    PLANNED_KINDS,
+    SEVERITIES,
+    AlertState,
+    CheckResult,
+    Problem,
+)
 from eip_arbiter.health.problems import get_outage_key
 from eip_arbiter.health.readiness import unreachable_reason
-from eip_arbiter.health.waits import STUCK_STAGES
 from eip_arbiter.text import format_duration, format_time
 
 FLAP_THRESHOLD = 3
@@ -94,8 +100,7 @@ def _find_undetectable_problems(cluster: ClusterHealth) -> set[str]:
         # The following problems are detected from the holder's reports, so they are undetectable if
         # there is no holder or the holder is unreachable.
         if context.holder is None or unreachable_reason(context, context.holder):
-            undetectable |= {"split-brain", "multiple-active", "maintenance", "metadata"}
-            undetectable.add("inherited-block")
+            undetectable |= {"split-brain", "maintenance", "metadata"}
     return undetectable
 
 
@@ -148,8 +153,9 @@ def _update_active_problem(
         has_returned = alert.notified_at_ms < problem.since_ms and duration_ms >= REALERT_DELAY_MS
         is_due = is_worse or has_returned or (is_recoverable and not was_recoverable)
         # An outage can be alerted before an agent has found its cause.
-        is_due |= alert.awaits_repair and problem.is_repair
-        is_due |= is_new_stage and problem.wait_stage in STUCK_STAGES
+        is_confirmed_now = previous.problem.is_unconfirmed and not problem.is_unconfirmed
+        is_due |= (alert.awaits_repair or is_confirmed_now) and problem.is_repair
+        is_due |= is_new_stage and problem.wait_stage == FAILED
         if is_new_stage and not is_due:
             alert = replace(alert, reported_stages=stages)
             return alert, _build_notification(PROBLEM_PROGRESS, alert, now_ms, message="Update:")

@@ -28,7 +28,6 @@ from functools import cached_property
 from math import gcd
 from typing import Any
 
-from eip_contract.reply import EC2_DENIED
 from eip_contract.report import ReportRejected
 
 from eip_arbiter.arbitration.arbiter import Arbiter
@@ -42,10 +41,10 @@ from eip_arbiter.decision.models import (
     Node,
     Phase,
     Policy,
-    Update,
     describe_location,
     list_targets,
 )
+from eip_arbiter.decision.rules import find_adoption
 from eip_arbiter.health import readiness
 from eip_arbiter.health.checker import ClusterHealth, ClusterRecord, HealthChecker
 from eip_arbiter.health.models import (
@@ -227,6 +226,8 @@ def repair_drift(arbiter: Arbiter, state: ClusterState, associations: Associatio
     show: a changed route of an overlay IP, and an Elastic IP on the wrong private IP of the holder.
     The second case occurs when an operator associates the IP by instance ID only.
 
+    An address that has been moved to a node that also runs the service stays there (rule R081).
+
     Returns:
         The newest state.
     """
@@ -243,8 +244,10 @@ def repair_drift(arbiter: Arbiter, state: ClusterState, associations: Associatio
         actual = associations.get(address.allocation_id)
         is_on_holder = actual and actual.interface_id == context.holder.interface_id
         is_overlay_ip = address.private_ip_index is None
+        if adoption := find_adoption(context, actual.interface_id if actual else ""):
+            state = arbiter.commit(state, address, adoption)
         # A misplaced address that is on the holder's interface has the wrong private IP.
-        if is_on_holder or (is_overlay_ip and context.is_claiming(context.holder)):
+        elif is_on_holder or (is_overlay_ip and context.is_claiming(context.holder)):
             state = arbiter.restore_address(state, resource, f"EC2 showed it {location}")
     return state
 
@@ -262,53 +265,6 @@ def _dry_run_move(ec2: Ec2Reader, address: Address, node: Node) -> str | None:
     return ec2.providers[address.kind].dry_run(
         address.allocation_id, node.interface_id, private_ip, node.instance_id_if_unambiguous
     )
-
-
-def find_accepted_node(context: RuleContext, ec2: Ec2Reader) -> str | None:
-    """Find a node to which EC2 denied a move earlier but would allow a move now.
-
-    The search is made only while EC2 is also denying the move to the current holder. The holder
-    gets the first dry run. If that dry run succeeds although the real move is denied, dry runs
-    cannot detect this kind of denial, so they prove nothing about the other nodes either.
-
-    Returns:
-        The node's instance ID. None if there is no such node or the dry runs were inconclusive.
-    """
-    address, nodes = context.address, context.state.nodes
-    denied_ids = [
-        id_ for id_, reply in address.replies.items() if reply.reason == EC2_DENIED and id_ in nodes
-    ]
-    if not (denied_ids and address.is_denied and context.holder):
-        return None
-    try:
-        # `_dry_run_move` returns an error code, so `not` means that EC2 would allow the move.
-        if not _dry_run_move(ec2, address, context.holder):
-            return None
-        return next(
-            (id_ for id_ in denied_ids if not _dry_run_move(ec2, address, nodes[id_])), None
-        )
-    except Ec2Error:
-        return None  # The dry runs were inconclusive. The next check repeats them.
-
-
-def lift_denial(arbiter: Arbiter, context: RuleContext, instance_id: str) -> None:
-    """Allow a node that EC2 denied earlier to claim the address again, by deleting the denial.
-
-    The denial is stored as the arbiter's reply to the node's claim, in `Address.replies`.
-
-    The state in `context` was read before the dry runs and is probably outdated, because the denied
-    move is retried every 2 s and each retry changes the state. A commit based on that state would
-    often conflict, so the state is read again. The history entry names R031, the rule that retries
-    unfinished moves.
-    """
-    state = arbiter.store.read(context.state.cluster_id)
-    address = state.addresses.get(context.address.resource) if state else None
-    if state is None or address is None or address.term != context.address.term:
-        return
-    replies = {id_: reply for id_, reply in address.replies.items() if id_ != instance_id}
-    message = f"EC2 would now allow moving {address.ip} to {context.node_name(instance_id)}"
-    # The empty read set means that this update does not depend on any node's report.
-    arbiter.commit(state, address, Update("R031", message, (), replies, address.request))
 
 
 @dataclass
@@ -567,8 +523,6 @@ class _Run:
         findings_by_resource = {}
         for resource, address in state.addresses.items():
             context = RuleContext(state, address, arbiter.policy, arbiter.clock())
-            if instance_id := find_accepted_node(context, ec2):
-                lift_denial(arbiter, context, instance_id)
             if findings := budget.check_address(context, scan, previous.ec2.get(resource)):
                 findings_by_resource[resource] = findings
         tag_errors = previous.tag_errors if tag_errors is None else tag_errors
@@ -636,12 +590,13 @@ def _rotate_clusters(cluster_ids: frozenset[str], now_ms: int) -> list[str]:
 def _has_active_move(state: ClusterState, policy: Policy, now_ms: int) -> bool:
     """Return True if the cluster has a move in progress that might need EC2's request quota now.
 
-    A move does not count while it is on hold because its target is not running the service. A move
-    that is older than `STUCK_MOVE_AGE_MS` counts only if EC2 is throttling it.
+    A move does not count while it is on hold because its target is stopped or silent. A move that
+    is older than `STUCK_MOVE_AGE_MS` counts only if EC2 is throttling it.
     """
     return any(
         address.phase is Phase.MOVING
         and (address.throttled or now_ms - address.changed_at_ms < STUCK_MOVE_AGE_MS)
         and not RuleContext(state, address, policy, now_ms).move_blocked_by
+        and not RuleContext(state, address, policy, now_ms).is_target_silent
         for address in state.addresses.values()
     )

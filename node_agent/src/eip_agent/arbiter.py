@@ -1,0 +1,92 @@
+"""The client for the arbiter: two transports for reports, and the table with its decisions."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from typing import Any, Protocol
+
+from eip_contract.envelope import build_event_source
+from eip_contract.report import DETAIL_TYPE, NodeReport
+from eip_contract.state import STATE_SORT_KEY, ClusterStatus, cluster_partition_key, read_status
+from eip_contract.validation import PARSE_ERRORS
+
+from eip_agent.aws.client import AwsClock, CredentialProvider, ServiceClient
+from eip_agent.aws.http import AwsError
+from eip_agent.aws.imds import Identity
+from eip_agent.config import Settings
+
+
+class ArbiterClient(Protocol):
+    """Calls the arbiter. Use each method from only one thread. Failed calls raise `AwsError`."""
+
+    def put_event(self, report: NodeReport) -> None:
+        """Send a report via EventBridge."""
+
+    def call_function(self, report: NodeReport) -> ClusterStatus | None:
+        """Send a report via the function URL, and return the state in the response, if any."""
+
+    def get_status(self) -> ClusterStatus:
+        """Read the cluster's state. It is an error if the arbiter does not know the cluster."""
+
+    def close_ipv4_connections(self) -> None:
+        """Close the connections that a change of the public IP breaks. Any thread may call this."""
+
+
+class AwsArbiterClient:
+    """The `ArbiterClient` that calls AWS. `settings` must have a region and a domain."""
+
+    def __init__(
+        self, settings: Settings, own: Identity, credentials: CredentialProvider, clock: AwsClock
+    ) -> None:
+        self._settings = settings
+        self._source = build_event_source(own.partition, own.region, own.account, own.instance_id)
+        # The second argument is the version of AWS's JSON protocol, or "" for plain JSON.
+        self._events = ServiceClient("events", "1.1", settings, credentials, clock)
+        self._function = ServiceClient("lambda", "", settings, credentials, clock)
+        self._table = ServiceClient("dynamodb", "1.0", settings, credentials, clock)
+
+    def put_event(self, report: NodeReport) -> None:
+        """Send a report via EventBridge."""
+        entry = {
+            "EventBusName": self._settings.bus,
+            "Source": self._source,
+            "DetailType": DETAIL_TYPE,
+            "Detail": json.dumps(report.to_detail(), separators=(",", ":")),
+        }
+        response = self._events.call("AWSEvents.PutEvents", {"Entries": [entry]})
+        if response.get("FailedEntryCount"):  # The HTTP status is 200 even then.
+            raise AwsError("refused", f"EventBridge rejected the report: {response.get('Entries')}")
+
+    def call_function(self, report: NodeReport) -> ClusterStatus | None:
+        """Send a report via the function URL, and return the state in the response, if any."""
+        try:
+            return _parse_status(self._function.call("", report.to_detail()))
+        except AwsError as error:
+            if error.code in ("duplicate", "stale"):  # EventBridge was faster.
+                return None
+            raise
+
+    def get_status(self) -> ClusterStatus:
+        """Read the cluster's state. It is an error if the arbiter does not know the cluster."""
+        cluster_id = self._settings.cluster_id
+        key = {"pk": {"S": cluster_partition_key(cluster_id)}, "sk": {"S": STATE_SORT_KEY}}
+        request = {"TableName": self._settings.table, "Key": key}
+        status = _parse_status(self._table.call("DynamoDB_20120810.GetItem", request))
+        if status is None:
+            message = f"the arbiter knows no instance with the tag eip-arbiter:cluster={cluster_id}"
+            raise AwsError("refused", message)
+        return status
+
+    def close_ipv4_connections(self) -> None:
+        """Close the connections that a change of the public IP breaks. Any thread may call this."""
+        for client in (self._events, self._function, self._table):
+            client.close_ipv4_connections()
+
+
+def _parse_status(response: Mapping[str, Any]) -> ClusterStatus | None:
+    try:
+        return read_status(response["Item"]) if "Item" in response else None
+    except PARSE_ERRORS as error:
+        message = f"the state item cannot be read ({type(error).__name__}: {error})"
+        raise AwsError("http", message) from error

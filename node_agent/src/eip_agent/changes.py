@@ -1,0 +1,117 @@
+"""Determines what to change in the cluster, and when. This module does no I/O.
+
+Every change can abort Pacemaker's current transition. That is dangerous for a promotable clone:
+PostgreSQL Automatic Failover checks that the replica has all data only if the demotion and the
+promotion share one transition. The rule numbers refer to docs/internals/switchover.md.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from eip_agent.cluster import (
+    BeginMove,
+    Change,
+    ClearObstacles,
+    EndMove,
+    Move,
+    PublishInstanceId,
+    SetPreference,
+)
+from eip_agent.failover_request import find_blocker, is_staying_here
+from eip_agent.snapshot import DELIVERY_SECONDS, Condition, Snapshot
+
+_MAX_WAIT_SECONDS = 120.0
+"""A cluster with a resource in a restart loop is never idle, so a change cannot wait forever."""
+_MIN_BAN_AGE_SECONDS = 10.0
+"""Pacemaker can still be idle just after a ban is created, for example with `transition-delay`."""
+_AWS_TIMEOUT_SECONDS = 10.0
+"""A target that has had no contact with AWS for this long probably cannot get the IP."""
+
+
+def plan_changes(snapshot: Snapshot) -> list[Change]:
+    """Return the changes that the cluster needs, most important first."""
+    if not snapshot.cluster.is_joined:
+        return []
+    planners = (_end_moves, _begin_move, _update_preferences, _publish_instance_id)
+    return [change for planner in planners for change in planner(snapshot)]
+
+
+def is_safe(snapshot: Snapshot, change: Change) -> bool:
+    """Return True if a change may be made now (rule 3). Each change has its own time limit."""
+    if snapshot.is_dc_idle or not snapshot.cluster.is_fragile:
+        return True
+    # A failure of the target has already aborted the transition, and the service has no node now.
+    failed_moves = (move for move in snapshot.cluster.moves if _has_target_failed(snapshot, move))
+    if any(change == EndMove(move.request_id) for move in failed_moves):
+        return True
+    planned_at = snapshot.pending_changes.get(change, snapshot.now)
+    return snapshot.now - planned_at >= _MAX_WAIT_SECONDS
+
+
+def _begin_move(snapshot: Snapshot) -> Iterator[Change]:
+    """Yield the next step of a failover request to this node. No step is repeated (rule 1)."""
+    request, progress = snapshot.request, snapshot.progress
+    if not request or not progress or (progress.id, progress.state) != (request.request_id, "seen"):
+        return
+    if is_staying_here(snapshot, request.resource) or not snapshot.is_status_current:
+        return
+    clear = ClearObstacles(progress.id, request.resource)
+    begin = BeginMove(progress.id, request.resource)
+    if request.request_force and clear not in snapshot.applied_changes:
+        yield clear
+    elif begin not in snapshot.applied_changes and not find_blocker(snapshot, request):
+        yield begin
+
+
+def _end_moves(snapshot: Snapshot) -> Iterator[Change]:
+    """Yield the removal of each ban whose move is over, whichever node created it (rule 2)."""
+    pending_ids = {address.request_id for address in snapshot.status.addresses.values()}
+    for move in snapshot.cluster.moves:
+        seen_at = snapshot.get_since(Condition.MOVE, move.request_id)
+        age = snapshot.now - seen_at
+        # Reads from DynamoDB are eventually consistent, so a ban can appear before its request.
+        has_request_ended = (
+            move.request_id not in pending_ids
+            and snapshot.status_read_at >= seen_at + DELIVERY_SECONDS
+        )
+        has_target_lost_aws = (
+            move.target == snapshot.cluster.node_name
+            and min(age, snapshot.silence_seconds) >= _AWS_TIMEOUT_SECONDS
+        )
+        is_finished = snapshot.is_dc_idle and age >= _MIN_BAN_AGE_SECONDS
+        is_over = has_request_ended or has_target_lost_aws or is_finished
+        if is_over or _has_target_failed(snapshot, move):
+            yield EndMove(move.request_id)
+
+
+def _has_target_failed(snapshot: Snapshot, move: Move) -> bool:
+    return move.has_failed or move.target not in snapshot.cluster.available
+
+
+def _update_preferences(snapshot: Snapshot) -> Iterator[Change]:
+    """Yield the preferences that make a merge keep each service on the node that has its IP.
+
+    The write also raises the CIB's epoch, so the configuration of this partition normally wins.
+    """
+    node = snapshot.cluster.node_name
+    # If the IPs of one service have different holders, their agents must not overwrite each other.
+    names = {snapshot.get_service(name).anchor: name for name in sorted(snapshot.addresses)}
+    for name in names.values():
+        service = snapshot.get_service(name)
+        if snapshot.cluster.has_fencing or snapshot.is_moved_externally(name):
+            # With fencing, partitions never merge, and an old preference could cause a failback.
+            if service.preferred_node:
+                yield SetPreference(name, "")
+        elif (
+            service.preferred_node != node and snapshot.has_ip(name) and snapshot.is_status_current
+        ):
+            is_leaving = any(move.target != node for move in service.moves)
+            if node in service.active_on and not is_leaving:
+                yield SetPreference(name, node)
+
+
+def _publish_instance_id(snapshot: Snapshot) -> Iterator[Change]:
+    """Yield the change with which the peers can confirm that this instance is a member."""
+    if snapshot.identity.instance_id not in snapshot.cluster.instance_ids:
+        yield PublishInstanceId(snapshot.identity.instance_id)

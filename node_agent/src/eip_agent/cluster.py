@@ -1,0 +1,232 @@
+"""The interface between the agent and a cluster manager: what it shows, and what it can change.
+
+The `pacemaker` package implements this interface. The rest of the daemon uses nothing else, so
+another cluster manager could supply a node's role.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple, Protocol, Union
+
+from eip_contract.fencing import UNCLEAN_STATES
+from eip_contract.service import ServiceInstance
+
+
+class ClusterError(Exception):
+    """A query or a change has failed.
+
+    Attributes:
+        is_disconnected: The cluster manager is not running, so it cannot have started anything.
+    """
+
+    def __init__(self, message: str, *, is_disconnected: bool = False) -> None:
+        super().__init__(message)
+        self.is_disconnected = is_disconnected
+
+
+class Mode(enum.Enum):
+    """What an operator wants the cluster manager to do with a followed resource."""
+
+    MANAGED = "managed"
+    UNMANAGED = "unmanaged"
+    DISABLED = "disabled"
+
+
+class Failure(NamedTuple):
+    """The recorded failures of one resource on one node.
+
+    Attributes:
+        resource: The resource's name.
+        fail_count: How often the resource has failed there since the last cleanup.
+        is_start: Whether a failed start or promotion is among them.
+    """
+
+    resource: str
+    fail_count: int
+    is_start: bool = False
+
+
+@dataclass(frozen=True)
+class Move:
+    """A ban that keeps a service off all nodes but one. Any node's agent may have created it.
+
+    Attributes:
+        request_id: The ID of the failover request.
+        target: The only node from which the service is not banned.
+        has_failed: Whether a start or promotion of a part of the service has failed on the target.
+    """
+
+    request_id: str
+    target: str
+    has_failed: bool = False
+
+
+@dataclass(frozen=True)
+class Service:
+    """A followed resource and the rest of its service, on the members of this partition.
+
+    Attributes:
+        parts: The names of the service's resources, nearest first. Empty if the followed resource
+            does not exist.
+        anchor: The resource that ultimately determines the service's node.
+        mode: What an operator wants for the followed resource.
+        resource_states: The followed resource's state on each member where it is not stopped:
+            `starting`, `started`, `stopping`, `failed` or `unknown`. A promotable resource is
+            stopped until it is promoted.
+        instances: The whole service's state on each member where the followed resource is active,
+            is being promoted, or is unknown.
+        failures: The failures of the enabled parts, by node.
+        moves: The moves that affect this service.
+        preferred_node: The node that last recorded itself as the holder, or "".
+        moves_ip: Whether the followed resource's own agent moves the IP, as `awseip` does.
+        error: Why the agent cannot observe or move this service, or "".
+    """
+
+    parts: tuple[str, ...] = ()
+    anchor: str = ""
+    mode: Mode = Mode.MANAGED
+    resource_states: Mapping[str, str] = field(default_factory=dict)
+    instances: Mapping[str, ServiceInstance] = field(default_factory=dict)
+    failures: Mapping[str, tuple[Failure, ...]] = field(default_factory=dict)
+    moves: tuple[Move, ...] = ()
+    preferred_node: str = ""
+    moves_ip: bool = False
+    error: str = ""
+
+    @property
+    def active_on(self) -> tuple[str, ...]:
+        """The members on which the followed resource is starting or started."""
+        states = self.resource_states
+        return tuple(node for node in sorted(states) if states[node] in ("starting", "started"))
+
+    def find_failed_start(self, node: str) -> str:
+        """Return a part with a recorded failure of a start or promotion on a node, or ""."""
+        return next((each.resource for each in self.failures.get(node, ()) if each.is_start), "")
+
+
+@dataclass(frozen=True)
+class Cluster:
+    """The cluster as the cluster manager shows it on this node.
+
+    Attributes:
+        node_name: This node's name.
+        state: This node's state, which is one of `eip_contract.report.PACEMAKER_STATES`.
+        name: The cluster's name, or "" if it is unknown.
+        revision: A value that changes whenever the cluster's configuration or status does.
+        dc: The node that coordinates this partition (the Designated Controller), if one is elected.
+        quorate: Whether this partition has quorum.
+        quorum_mode: One of `eip_contract.report.QUORUM_MODES`.
+        members: The numeric ID of each node in this partition, by name.
+        available: The members that may start resources.
+        lost: The nodes that dropped out without a clean shutdown.
+        has_fencing: Whether fencing is enabled.
+        fencing: One of `eip_contract.fencing.FENCING_STATES` for each unclean or offline node.
+        instance_ids: The EC2 instance IDs that the members have published.
+        health_failures: Why the cluster manager considers this node unhealthy.
+        services: The service of each followed resource, by the resource's name.
+        moves: All moves, including expired ones and those of services that this node does not know.
+        externally_moved_ips: The IPs that a resource agent such as `awseip` moves.
+        is_in_transition: Whether any resource is starting, stopping or changing its role.
+        is_fragile: Whether a change during a transition could do harm. That is so with a promotable
+            resource, and while a resource is active on multiple nodes.
+    """
+
+    node_name: str
+    state: str = "unknown"
+    name: str = ""
+    revision: str = ""
+    dc: str | None = None
+    quorate: bool = False
+    quorum_mode: str = "unknown"
+    members: Mapping[str, int] = field(default_factory=dict)
+    available: frozenset[str] = frozenset()
+    lost: frozenset[str] = frozenset()
+    has_fencing: bool = True
+    fencing: Mapping[str, str] = field(default_factory=dict)
+    instance_ids: frozenset[str] = frozenset()
+    health_failures: tuple[str, ...] = ()
+    services: Mapping[str, Service] = field(default_factory=dict)
+    moves: tuple[Move, ...] = ()
+    externally_moved_ips: frozenset[str] = frozenset()
+    is_in_transition: bool = False
+    is_fragile: bool = True
+
+    @property
+    def is_joined(self) -> bool:
+        """Whether the view is reliable. A node that is joining may show another partition."""
+        return self.state in ("online", "standby", "maintenance")
+
+    @property
+    def unclean(self) -> frozenset[str]:
+        """The nodes that must be fenced."""
+        return frozenset(node for node, state in self.fencing.items() if state in UNCLEAN_STATES)
+
+
+@dataclass(frozen=True)
+class ClearObstacles:
+    """Clear a service's failures and manual bans on this node, and end the node's standby mode."""
+
+    request_id: str
+    resource: str
+
+
+@dataclass(frozen=True)
+class BeginMove:
+    """Ban a followed resource's service from all nodes but this one, in one change."""
+
+    request_id: str
+    resource: str
+
+
+@dataclass(frozen=True)
+class EndMove:
+    """Remove a move's ban, in one change."""
+
+    request_id: str
+
+
+@dataclass(frozen=True)
+class SetPreference:
+    """Let a node win the tie if a service is active on multiple nodes. "" removes the record."""
+
+    resource: str
+    node: str
+
+
+@dataclass(frozen=True)
+class PublishInstanceId:
+    """Show this node's EC2 instance ID to the current members, and to no one else."""
+
+    instance_id: str
+
+
+Change = Union[ClearObstacles, BeginMove, EndMove, SetPreference, PublishInstanceId]
+
+
+class ClusterManager(Protocol):
+    """A cluster manager on this node. Failed calls raise `ClusterError`.
+
+    Three threads use it concurrently. The first calls `read_cluster`, `is_idle` and `apply`, the
+    second `could_run`, and the third `wait_for_event` and `find_unreachable`.
+    """
+
+    def read_cluster(self, previous: Cluster, resources: Sequence[str]) -> Cluster:
+        """Return the cluster with the services of `resources`. `previous` is the last result."""
+
+    def is_idle(self, dc: str) -> bool:
+        """Return True if the DC confirms that it is neither planning nor running any action."""
+
+    def apply(self, change: Change) -> None:
+        """Make a change that is based on the last result of `read_cluster`."""
+
+    def could_run(self, resource: str, node: str) -> bool:
+        """Return whether a move of a followed resource's service to a node would start it there."""
+
+    def wait_for_event(self, timeout_seconds: float) -> bool:
+        """Wait until the cluster may have changed, and return True. Return False on a timeout."""
+
+    def find_unreachable(self, members: Mapping[str, int]) -> frozenset[str]:
+        """Return the members whose links are down, which is known before the membership changes."""

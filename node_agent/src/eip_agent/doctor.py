@@ -1,0 +1,276 @@
+"""`eip-agent doctor`: checks what a failover needs and the cluster's own status does not show.
+
+The `check_` functions are pure, and the other functions gather their facts. The cluster manager
+supplies its own checks. The command changes nothing, and it sends no report, because the arbiter
+would take that for a report of the daemon.
+"""
+
+# ruff: noqa: T201 - printing is the purpose of the command
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import socket
+import subprocess
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import Any, Callable
+
+from eip_contract.state import ClusterStatus, get_private_ip
+
+from eip_agent import __version__
+from eip_agent.arbiter import AwsArbiterClient
+from eip_agent.aws.client import AwsClock, read_environment_credentials
+from eip_agent.aws.http import (
+    AwsError,
+    EndpointSelector,
+    HttpConnection,
+    find_source_address,
+    is_vpc_address,
+)
+from eip_agent.aws.imds import CredentialCache, ImdsClient
+from eip_agent.config import Settings, SettingsError, load_settings
+from eip_agent.finding import Finding, Level
+from eip_agent.status import StatusError, read_status
+
+ClusterChecks = Callable[[Settings, Mapping[str, str], Mapping[str, str]], Iterable[Finding]]
+"""Runs the cluster manager's checks. The mappings are by followed resource: its floating IP, and
+the IP at which its traffic would arrive here if no local interface has that IP now."""
+
+SYSTEMD_DIRECTORY = "/run/systemd/system"
+"""A directory that exists only if the node has booted with systemd. See sd_booted(3)."""
+_EXIT_STATUSES = {Level.FAILURE: 1, Level.WARNING: 2, Level.NOTE: 0, Level.OK: 0}
+_TIMEOUT_SECONDS = 5.0
+_HTTPS_PORT = 443
+_PREFIX_LIST = "pl-"
+"""The start of the ID of a prefix list, whose overlay IPs only EC2 knows."""
+
+
+def run(
+    config_path: str, run_cluster_checks: ClusterChecks, *, as_json: bool, verbose: bool
+) -> int:
+    """Run all checks and print their findings. Return 1 for a failure, 2 for a warning, or 0."""
+    findings = list(_run_checks(config_path, run_cluster_checks))
+    findings.sort(key=lambda finding: list(Level).index(finding.level))
+    if as_json:
+        entries = [{**each._asdict(), "level": each.level.value} for each in findings]
+        print(json.dumps({"findings": entries}, indent=2))
+    else:
+        for line in _format(findings, verbose=verbose):
+            # Error messages can contain text from AWS, which must not control the terminal.
+            print("".join(each if each.isprintable() else " " for each in line))
+    return _EXIT_STATUSES[findings[0].level]
+
+
+def _format(findings: Sequence[Finding], *, verbose: bool) -> Iterator[str]:
+    for finding in findings:
+        if verbose or finding.level is not Level.OK:
+            yield f"{finding.level.value:<8} {finding.check}: {finding.message}"
+            if finding.remediation:
+                yield f"{'':<8} {finding.remediation}"
+    counts = Counter(finding.level for finding in findings)
+    yield (
+        f"Failures: {counts[Level.FAILURE]}, warnings: {counts[Level.WARNING]}, "
+        f"passed: {counts[Level.OK]}."
+    )
+
+
+def _run_checks(config_path: str, run_cluster_checks: ClusterChecks) -> Iterator[Finding]:
+    """Yield all findings. A check is skipped only if an earlier failure has left it no facts."""
+    try:
+        settings = load_settings(config_path, os.environ)
+    except SettingsError as error:
+        remediation = "Correct the settings, and restart the agent. Run: man eip-agent.conf"
+        yield Finding(Level.FAILURE, "Settings", str(error), remediation)
+        return
+    yield Finding(Level.OK, "Settings", f"{config_path} is valid")
+    try:
+        yield from check_daemon(settings, read_status(settings))
+    except StatusError as error:
+        message, separator, command = str(error).partition("Run: ")
+        yield Finding(Level.FAILURE, "Agent", message.rstrip(". "), separator + command)
+    if os.path.isdir(SYSTEMD_DIRECTORY):
+        yield check_unit(_read_unit_state())
+    findings, ips, absent_ips = _run_aws_checks(settings)
+    yield from findings
+    yield from run_cluster_checks(settings, ips, absent_ips)
+
+
+def _read_unit_state() -> str:
+    command = ["systemctl", "is-enabled", "eip-agent.service"]
+    with contextlib.suppress(OSError, subprocess.TimeoutExpired):
+        result = subprocess.run(
+            command, capture_output=True, text=True, timeout=_TIMEOUT_SECONDS, check=False
+        )
+        return result.stdout.strip() or "unknown"
+    return "unknown"
+
+
+def _run_aws_checks(settings: Settings) -> tuple[list[Finding], dict[str, str], dict[str, str]]:
+    """Return the findings, and the two mappings for `ClusterChecks`, which are empty if unknown."""
+    metadata, clock = ImdsClient(settings.metadata_endpoint), AwsClock()
+    credentials = CredentialCache(metadata, read_environment_credentials(), clock)
+    try:
+        identity = metadata.identity()
+        clock.synchronize(metadata.server_date)
+        credentials.refresh()
+    except AwsError as error:
+        message = f"cannot read the instance's identity and credentials: {error}"
+        remediation = (
+            "The instance needs the metadata service and an IAM role, and the metadata guard "
+            "admits only root and the agent. See PERMISSIONS. Run: man eip-agent"
+        )
+        return [Finding(Level.FAILURE, "Instance metadata", message, remediation)], {}, {}
+    instance_id = identity.instance_id
+    findings = [Finding(Level.OK, "Instance metadata", f"{instance_id} has credentials")]
+    settings = replace(
+        settings,
+        region=settings.region or identity.region,
+        domain=settings.domain or identity.domain,
+    )
+    try:
+        status = AwsArbiterClient(settings, identity, credentials, clock).get_status()
+    except AwsError as error:
+        message = f"cannot read the cluster from {settings.table} in {settings.region}: {error}"
+        remediation = (
+            "Compare the settings with the stack's outputs, and see PERMISSIONS and NETWORK "
+            "ACCESS. Run: man eip-agent"
+        )
+        return [*findings, Finding(Level.FAILURE, "Arbiter", message, remediation)], {}, {}
+    findings += check_registration(settings, status, instance_id)
+    endpoint_ip = _find_eventbridge_ip(settings)
+    findings.append(check_route(status, instance_id, endpoint_ip, _find_source_ip(endpoint_ip)))
+    ips = {name: each.ip for name, each in status.addresses.items() if name in settings.resources}
+    node = status.node(instance_id)
+    candidates = (*ips.values(), node.primary_private_ip, *(node.private_ips or ()))
+    addresses = {ip for ip in candidates if ip and not ip.startswith(_PREFIX_LIST)}
+    # The kernel selects the destination itself as the source address only if that is local.
+    local_ips = {ip for ip in addresses if _find_source_ip(ip) == ip}
+    absent_ips = {name: find_absent_ip(status, instance_id, name, local_ips) for name in ips}
+    return findings, ips, {name: ip for name, ip in absent_ips.items() if ip}
+
+
+def _find_eventbridge_ip(settings: Settings) -> str:
+    """Return the IP at which EventBridge or the proxy responds, or "" if neither does."""
+    for endpoint in EndpointSelector("events", settings).order():
+        timeouts = _TIMEOUT_SECONDS, _TIMEOUT_SECONDS
+        connection = HttpConnection(endpoint.url, *timeouts, endpoint.family, endpoint.proxy)
+        with contextlib.suppress(AwsError):
+            connection.request("GET", "/", None, {})  # An error response also proves the route.
+            return connection.peer
+    return ""
+
+
+def _find_source_ip(destination: str) -> str:
+    family = socket.AF_INET6 if ":" in destination else socket.AF_INET
+    return (destination and find_source_address(family, (destination, _HTTPS_PORT))) or ""
+
+
+def find_absent_ip(
+    status: ClusterStatus, instance_id: str, resource: str, local_ips: Collection[str]
+) -> str:
+    """Return the IP at which a floating IP's traffic would arrive, unless it is in `local_ips`.
+
+    That is an overlay IP itself, or the private IP to which an Elastic IP maps. The result is also
+    "" if the IP is unknown, or if the instance's interface is not visible, as in a container.
+    """
+    address, node = status.addresses[resource], status.node(instance_id)
+    private_ips = node.private_ips or ()
+    if not address.elastic_ip:
+        ip = "" if address.ip.startswith(_PREFIX_LIST) else address.ip
+    elif (node.primary_private_ip or get_private_ip(private_ips, 0)) in local_ips:
+        ip = get_private_ip(private_ips, address.private_ip_index)
+    else:
+        ip = ""
+    return "" if ip in local_ips else ip
+
+
+def check_daemon(settings: Settings, status: Mapping[str, Any]) -> Iterator[Finding]:
+    """Check the result of `read_status`. The daemon tests its transports and Corosync's library."""
+    restart = "Run: systemctl restart eip-agent"
+    if status["version"] != __version__:
+        message = f"version {status['version']} is running, but {__version__} is installed"
+        yield Finding(Level.WARNING, "Agent", message, restart)
+    # The daemon lists no resources until it has read the instance's identity.
+    resources = set(status["resources"] or settings.resources)
+    if status["cluster_id"] != settings.cluster_id or resources != set(settings.resources):
+        message = "cluster_id or resources has changed since the agent started"
+        yield Finding(Level.FAILURE, "Agent", message, restart)
+    for problem in status["problems"]:
+        yield Finding(Level.FAILURE, "Agent", problem, "Run: journalctl -u eip-agent")
+    if not status["problems"]:
+        yield Finding(Level.OK, "Agent", "the agent is running, and has detected no problem")
+
+
+def check_unit(state: str) -> Finding:
+    """Check that the agent starts at boot. `state` is the output of `systemctl is-enabled`."""
+    if state == "enabled":
+        return Finding(Level.OK, "Start at boot", "eip-agent.service is enabled")
+    message = f"the state of eip-agent.service is {state}, not enabled"
+    return Finding(Level.WARNING, "Start at boot", message, "Run: systemctl enable --now eip-agent")
+
+
+def check_registration(
+    settings: Settings, status: ClusterStatus, instance_id: str
+) -> Iterator[Finding]:
+    """Check that the arbiter knows this instance, and that each floating IP could move to it."""
+    node, cluster_id = status.node(instance_id), settings.cluster_id
+    remediation = f"Continue on your workstation. Run: eip-arbiter doctor {cluster_id}"
+    if node.private_ips is None:
+        message = f"the arbiter has not found the tag eip-arbiter:cluster={cluster_id} on "
+        yield Finding(Level.FAILURE, "Arbiter", message + instance_id, remediation)
+        return
+    if node.tag_errors:
+        message = f"{instance_id} has invalid tags: {node.tag_errors}"
+        yield Finding(Level.FAILURE, "Arbiter", message, remediation)
+    else:
+        yield Finding(Level.OK, "Arbiter", f"{instance_id} is registered in {cluster_id}")
+    for name in settings.resources:
+        if name not in status.addresses:
+            known = ", ".join(sorted(status.addresses)) or "none"
+            message = f"no floating IP is tagged to follow {name} (resources in tags: {known})"
+            yield Finding(Level.FAILURE, "Floating IP", message, remediation)
+        elif problem := status.interface_problem(instance_id, name):
+            message = f"{status.addresses[name].ip} cannot move here, because this node {problem}"
+            yield Finding(Level.FAILURE, "Floating IP", message, remediation)
+        else:
+            message = f"{node.interface_id} can accept {status.addresses[name].ip} for {name}"
+            yield Finding(Level.OK, "Floating IP", message)
+    if node.endangered_ip:
+        message = (
+            f"a failover would disassociate this node's own Elastic IP {node.endangered_ip}, "
+            "because a floating IP maps to the same private IP"
+        )
+        yield Finding(Level.FAILURE, "Floating IP", message, remediation)
+
+
+def check_route(
+    status: ClusterStatus, instance_id: str, endpoint_ip: str, source_ip: str
+) -> Finding:
+    """Check that this node would still reach EventBridge after an Elastic IP has moved away.
+
+    DynamoDB is not checked, because a node cannot tell whether it uses a gateway endpoint.
+
+    Args:
+        status: The cluster's state.
+        instance_id: This instance's ID.
+        endpoint_ip: The IP at which EventBridge or the proxy has responded, or "" if neither has.
+        source_ip: The local IP from which this node connects to `endpoint_ip`.
+    """
+    check, remediation = "Route to AWS", "See NETWORK ACCESS. Run: man eip-agent"
+    if not endpoint_ip:
+        return Finding(Level.FAILURE, check, "EventBridge does not respond", remediation)
+    private_ips = status.node(instance_id).private_ips or ()
+    is_public_ipv4 = ":" not in endpoint_ip and not is_vpc_address(endpoint_ip)
+    for address in (each for each in status.addresses.values() if each.elastic_ip):
+        if is_public_ipv4 and source_ip == get_private_ip(private_ips, address.private_ip_index):
+            message = (
+                f"this node reaches EventBridge via the public IP of {source_ip}, to which "
+                f"{address.ip} maps. After that IP moves away, the node may be unable to report"
+            )
+            return Finding(Level.WARNING, check, message, remediation)
+    message = f"EventBridge responds at {endpoint_ip}, via a route that needs no floating IP"
+    return Finding(Level.OK, check, message)

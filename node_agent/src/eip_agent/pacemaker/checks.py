@@ -1,0 +1,219 @@
+"""The checks of `eip-agent doctor` that know Pacemaker or Corosync.
+
+`run_checks` gathers the facts, and the `check_` functions are pure.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import tempfile
+import xml.etree.ElementTree as ET
+from collections.abc import Iterator, Mapping
+
+from eip_contract import fencing
+
+from eip_agent.cluster import Cluster, ClusterError
+from eip_agent.config import Settings
+from eip_agent.finding import Finding, Level
+from eip_agent.pacemaker import commands, manager, scheduler
+from eip_agent.pacemaker.cib import get_property
+from eip_agent.pacemaker.services import ClusterView
+from eip_agent.pacemaker.setup import SetupError, edits, plan
+
+_FENCING_PHRASES = {
+    fencing.FAILED: "has failed to fence",
+    fencing.PENDING: "is fencing",
+    fencing.REQUIRED: "has yet to fence",
+}
+_ADDRESS_AGENTS = ("IPaddr", "IPaddr2", "IPv6addr")
+
+
+def run_checks(
+    settings: Settings, ips: Mapping[str, str], absent_ips: Mapping[str, str]
+) -> Iterator[Finding]:
+    """Read the cluster, and yield the findings. `doctor.ClusterChecks` describes the arguments."""
+    try:
+        cib, crm_mon = commands.query_cib(), commands.query_status()
+        view = ClusterView(cib, crm_mon)
+        cluster = view.build_cluster(manager.read_node_name(), settings.resources)
+    except ClusterError as error:
+        remediation = "Pacemaker must be running, and you must be root. Run: crm_mon -1"
+        yield Finding(Level.FAILURE, "Pacemaker", f"cannot read the cluster: {error}", remediation)
+        return
+    if not cluster.is_joined:
+        message = "this node has not joined the cluster yet"
+        yield Finding(Level.FAILURE, "Pacemaker", message, "Run: crm_mon -1")
+        return
+    votes = _read_votes()
+    yield from check_resources(cluster)
+    yield from check_setup(view, cluster, ips, os.path.join(settings.run_dir, manager.ALERT_PIPE))
+    yield from check_fencing(cib, cluster)
+    yield from check_replication(view, cluster, votes)
+    yield check_quorum(cib, cluster, votes)
+    yield from (check_local_address(cib, name, ip) for name, ip in absent_ips.items())
+    for name in (name for name, service in cluster.services.items() if not service.error):
+        try:
+            with tempfile.TemporaryDirectory(prefix="eip-agent-doctor-") as folder:
+                could_run = scheduler.could_run(view, name, cluster.node_name, folder)
+        except (ClusterError, OSError) as error:
+            message = f"cannot tell whether the service of {name} would run here: {error}"
+            yield Finding(Level.WARNING, "Scheduler", message, "Run: crm_simulate --live-check")
+        else:
+            yield check_placement(crm_mon, cluster, name, could_run=could_run)
+
+
+def _read_votes() -> tuple[int, int] | None:
+    """Return the votes that this partition has and the votes that it needs, or None if unknown."""
+    try:
+        output = commands.run("corosync-quorumtool", "-s", successes=(0, 2))  # 2 means no quorum.
+    except ClusterError:
+        return None
+    match = re.search(r"^Total votes: +([0-9]+)\s+Quorum: +([0-9]+)", output, re.MULTILINE)
+    return (int(match[1]), int(match[2])) if match else None
+
+
+def check_resources(cluster: Cluster) -> Iterator[Finding]:
+    """Check that the agent can follow each resource, and show the service that it has found."""
+    for name, service in cluster.services.items():
+        if service.error:
+            remediation = "Compare the setting `resources` with the cluster. Run: crm_mon -1r"
+            yield Finding(Level.FAILURE, "Resource", service.error, remediation)
+        else:
+            message = f"the service of {name} consists of {', '.join(service.parts)}"
+            yield Finding(Level.OK, "Resource", message)
+
+
+def check_setup(
+    view: ClusterView, cluster: Cluster, ips: Mapping[str, str], pipe: str
+) -> Iterator[Finding]:
+    """Check that no other agent moves a floating IP, and that `setup` has nothing left to do."""
+    check, remediation = "Setup", "Run: eip-agent setup"
+    if edits.find_marker(view.configuration.cib):
+        message = "an unfinished setup keeps the cluster in maintenance mode"
+        yield Finding(Level.FAILURE, check, message, remediation)
+        return
+    movers = [
+        name
+        for name, named_ips in view.configuration.find_stock_agents().items()
+        if name in cluster.services or named_ips.intersection(ips.values())
+    ]
+    for name in movers:
+        message = f"the resource agent of {name} still moves a floating IP itself"
+        yield Finding(Level.FAILURE, check, message, remediation)
+    if movers or any(service.error for service in cluster.services.values()):
+        return
+    # Without a stock agent to replace, the plan does not depend on knowing every IP.
+    all_ips = {name: ips.get(name, "") for name in cluster.services}
+    try:
+        remaining = plan.plan_setup(view, cluster, all_ips, pipe, allow_dummy=True)
+    except SetupError as error:
+        yield Finding(Level.WARNING, check, str(error), f"{remediation} --dry-run")
+        return
+    for change in remaining.changes:
+        yield Finding(Level.WARNING, check, f"this step is missing: {change}", remediation)
+    for note in remaining.notes:
+        message = note.removeprefix("Warning: ")
+        yield Finding(Level.WARNING, check, message, f"{remediation} --dry-run")
+    if not remaining.changes and not remaining.notes:
+        yield Finding(Level.OK, check, "eip-agent setup has nothing to change")
+
+
+def check_fencing(cib: ET.Element, cluster: Cluster) -> Iterator[Finding]:
+    """Check that fencing, if it is enabled, has a method, and that no node is waiting for it."""
+    check = "Fencing"
+    if not cluster.has_fencing:
+        return
+    for node in sorted(cluster.unclean):
+        state = cluster.fencing[node]
+        message = f"Pacemaker {_FENCING_PHRASES[state]} {node}, and recovers nothing until then"
+        level = Level.FAILURE if state == fencing.FAILED else Level.WARNING
+        yield Finding(level, check, message, f"Run: stonith_admin --history {node} --verbose")
+    timeouts = (get_property(cib, f"{each}-watchdog-timeout") for each in ("stonith", "fencing"))
+    has_watchdog = any(re.search("[1-9]", timeout) for timeout in timeouts)
+    if not has_watchdog and cib.find("configuration/resources//*[@class='stonith']") is None:
+        message = "fencing is enabled, but there is no fence device and no watchdog"
+        remediation = "Configure a fence device. Run: crm_verify --live-check --verbose"
+        yield Finding(Level.FAILURE, check, message, remediation)
+    elif not cluster.unclean:
+        yield Finding(Level.OK, check, "a fence device or a watchdog is configured, but not tested")
+
+
+def check_replication(
+    view: ClusterView, cluster: Cluster, votes: tuple[int, int] | None
+) -> Iterator[Finding]:
+    """Report each promotable service in a cluster without fencing, which can lose writes.
+
+    If only one partition can run resources, the finding is just a note, because the writes are then
+    at risk only until Pacemaker has stopped the others.
+    """
+    policy = get_property(view.configuration.cib, "no-quorum-policy")
+    needs_majority = votes is not None and votes[1] > 1 and policy not in ("ignore", "freeze")
+    for name, service in cluster.services.items():
+        if not cluster.has_fencing and view.status.promotable.intersection(service.parts):
+            message = (
+                f"the service of {name} is promotable, which is unsupported without fencing. In a "
+                "partition, two nodes can be promoted, and the writes to one of them are lost"
+            )
+            remediation = "Configure and enable fencing. Run: stonith_admin --list-installed"
+            yield Finding(
+                Level.NOTE if needs_majority else Level.WARNING, "Fencing", message, remediation
+            )
+
+
+def check_quorum(cib: ET.Element, cluster: Cluster, votes: tuple[int, int] | None) -> Finding:
+    """Check that the other members could run resources after the loss of a node with one vote."""
+    check, command = "Quorum", "Run: corosync-quorumtool -s"
+    if len(cluster.members) == 1:
+        return Finding(Level.WARNING, check, "no other node is a member of the cluster", command)
+    if get_property(cib, "no-quorum-policy") == "ignore":
+        return Finding(Level.OK, check, "Pacemaker needs no quorum (no-quorum-policy=ignore)")
+    if votes is None:
+        return Finding(Level.WARNING, check, "cannot read Corosync's votes", command)
+    total, needed = votes
+    message = f"quorum needs {needed} of the {total} current votes"
+    if total > needed:
+        return Finding(Level.OK, check, message)
+    remediation = "Start any missing node or quorum device. Two nodes need `two_node: 1`. "
+    message += ", so the survivors of a node failure would run nothing"
+    return Finding(Level.FAILURE, check, message, remediation + command)
+
+
+def check_local_address(cib: ET.Element, name: str, ip: str) -> Finding:
+    """Check that a resource adds the IP at which a floating IP's traffic would arrive here."""
+    check = "Local address"
+    for resource in cib.iterfind("configuration/resources//*[@type]"):
+        values = (pair.get("value") for pair in resource.iterfind("instance_attributes/nvpair"))
+        if resource.get("type") in _ADDRESS_AGENTS and ip in values:
+            return Finding(Level.OK, check, f"{resource.get('id')} adds {ip} when it starts")
+    message = f"traffic for {name} would arrive at {ip}, which no interface or resource configures"
+    remediation = "Add an IPaddr2 resource for that IP to the service. Run: ip -brief address"
+    return Finding(Level.WARNING, check, message, remediation)
+
+
+def check_placement(
+    crm_mon: ET.Element, cluster: Cluster, name: str, *, could_run: bool
+) -> Finding:
+    """Report the result of `scheduler.could_run` for this node.
+
+    The scheduler gives no reason. The finding lists what is recorded for this node, whether or not
+    it is the cause.
+    """
+    node = cluster.node_name
+    if could_run:
+        message = f"Pacemaker's scheduler would run the service of {name} on {node}"
+        return Finding(Level.OK, "Scheduler", message)
+    bans = [
+        f"{ban.get('id')} (on {ban.get('resource')})"
+        for ban in crm_mon.iterfind(f"bans/ban[@node='{node}']")
+    ]
+    failures = [
+        f"{failure.get('op_key')} ({failure.get('exitstatus')})"
+        for failure in crm_mon.iterfind(f"failures/failure[@node='{node}']")
+    ]
+    message = (
+        f"Pacemaker's scheduler would not run the service of {name} on {node}. "
+        f"Node state: {cluster.state}. Bans: {', '.join(bans) or 'none'}. "
+        f"Failed actions: {', '.join(failures) or 'none'}"
+    )
+    return Finding(Level.FAILURE, "Scheduler", message, "Run: crm_mon -1rfL")

@@ -1,0 +1,80 @@
+"""Runs the commands of Pacemaker and Corosync, each with a time limit and without a shell."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+import xml.etree.ElementTree as ET
+from collections.abc import Collection, Mapping
+
+from eip_agent.cluster import ClusterError
+
+TIMEOUT_SECONDS = 5.0
+_EXIT_DISCONNECTED = 102
+"""The exit status of Pacemaker's commands if they cannot connect to its daemons."""
+_MAX_ERROR_LENGTH = 200
+
+
+def run(
+    *command: str,
+    timeout_seconds: float = TIMEOUT_SECONDS,
+    successes: Collection[int] = (0,),
+    environment: Mapping[str, str] | None = None,
+) -> str:
+    """Run a command, and return its standard output, or its standard error if that is all.
+
+    Args:
+        *command: The program and its arguments.
+        timeout_seconds: The time after which the command is killed.
+        successes: The exit statuses that count as success.
+        environment: Variables to add to the agent's own environment.
+
+    Raises:
+        ClusterError: The command failed, timed out or could not be started.
+    """
+    program = command[0]
+    try:
+        result = subprocess.run(
+            command,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            timeout=timeout_seconds,
+            env={**os.environ, **(environment or {})},
+            check=False,
+            encoding="utf-8",
+            errors="replace",
+        )
+    except subprocess.TimeoutExpired as error:
+        raise ClusterError(f"{program}: timed out after {timeout_seconds:g} s") from error
+    except OSError as error:
+        raise ClusterError(f"{program}: {error.strerror}") from error
+    if result.returncode not in successes:
+        words = (result.stderr or re.sub("<[^>]*>", " ", result.stdout)).split()
+        raise ClusterError(
+            f"{program}: exit status {result.returncode}: {' '.join(words)[:_MAX_ERROR_LENGTH]}",
+            is_disconnected=result.returncode == _EXIT_DISCONNECTED,
+        )
+    return result.stdout or result.stderr  # Older versions of `crmadmin` use the standard error.
+
+
+def query_cib() -> ET.Element:
+    """Return the live CIB, or raise `ClusterError`."""
+    cib = parse_xml(run("cibadmin", "--query"), "cibadmin")
+    if cib.find("configuration/constraints") is None or cib.find("status") is None:
+        raise ClusterError("cibadmin: the CIB is incomplete, probably because of Pacemaker's ACLs")
+    return cib
+
+
+def query_status(environment: Mapping[str, str] | None = None) -> ET.Element:
+    """Return the output of `crm_mon`, or raise `ClusterError`. `CIB_file` selects a saved CIB."""
+    output = run("crm_mon", "-1", "--inactive", "--output-as=xml", environment=environment)
+    return parse_xml(output, "crm_mon")
+
+
+def parse_xml(text: str, program: str) -> ET.Element:
+    """Parse a program's output, or raise `ClusterError`."""
+    try:
+        return ET.fromstring(text)  # noqa: S314 - trusted output of Pacemaker
+    except ET.ParseError as error:
+        raise ClusterError(f"{program}: the output is not XML: {error}") from error

@@ -1,0 +1,159 @@
+"""Implements the agent's `ClusterManager` interface with Pacemaker's commands."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import select
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from eip_agent.cluster import (
+    BeginMove,
+    Change,
+    ClearObstacles,
+    Cluster,
+    ClusterError,
+    EndMove,
+    SetPreference,
+)
+from eip_agent.config import Settings
+from eip_agent.pacemaker import commands, constraints, corosync, scheduler
+from eip_agent.pacemaker.crm_mon import INSTANCE_ATTRIBUTE
+from eip_agent.pacemaker.services import ClusterView
+
+ALERT_PIPE = "alerts"
+"""The named pipe in `run_dir` to which Pacemaker's alert agent writes."""
+_DC_TIMEOUT_SECONDS = 2.0
+"""The query hangs if the DC has just failed, which is when the next poll matters most."""
+
+Command = Sequence[str]
+
+
+def read_view() -> ClusterView:
+    """Read the live cluster, or raise `ClusterError`."""
+    # The status is read last, so it never shows a failure that was cleared before a move began.
+    return ClusterView(commands.query_cib(), commands.query_status())
+
+
+def read_node_name() -> str:
+    """Return this node's name in Pacemaker, or raise `ClusterError`."""
+    return commands.run("crm_node", "--name").strip()
+
+
+class PacemakerManager:
+    """Pacemaker and Corosync on this node. See `ClusterManager` for the methods' contracts."""
+
+    def __init__(self, settings: Settings) -> None:
+        """Create the alert pipe and the scheduler's directory in `run_dir`, or raise `OSError`."""
+        self._links = corosync.Links()
+        self._last_poll: tuple[ClusterView, Cluster] | None = None
+        self._scheduler_folder = os.path.join(settings.run_dir, "scheduler")
+        os.makedirs(self._scheduler_folder, mode=0o700, exist_ok=True)
+        pipe = os.path.join(settings.run_dir, ALERT_PIPE)
+        with contextlib.suppress(FileExistsError):
+            os.mkfifo(pipe)
+        # With write access, a read never returns the end of the file.
+        self._alerts = os.open(pipe, os.O_RDWR | os.O_NOFOLLOW)
+        os.fchmod(self._alerts, 0o660)  # Pacemaker runs alert agents in the daemon's group.
+
+    def read_cluster(self, previous: Cluster, resources: Sequence[str]) -> Cluster:
+        """Poll the cluster. Facts that rarely change are copied from the previous poll."""
+        try:
+            view = read_view()
+            is_name_known = previous.state not in ("unknown", "offline")
+            node_name = previous.node_name if is_name_known else read_node_name()
+            cluster = view.build_cluster(node_name, resources)
+            # While a node joins, its history is outdated or missing for a moment. A false stop
+            # would release the IP, so a second reading must confirm each stop.
+            if _has_stopped_here(previous, cluster):
+                with contextlib.suppress(ClusterError):  # Pacemaker may have shut down by now.
+                    view = read_view()
+                cluster = view.build_cluster(node_name, resources)
+        except ClusterError:
+            if corosync.is_stopped():
+                return Cluster(previous.node_name, "offline", services=previous.services)
+            raise
+        is_mode_known = cluster.members == previous.members and previous.quorum_mode != "unknown"
+        quorum_mode = previous.quorum_mode if is_mode_known else corosync.read_quorum_mode()
+        self._last_poll = view, cluster
+        return replace(cluster, quorum_mode=quorum_mode)
+
+    def is_idle(self, dc: str) -> bool:
+        """Ask the DC, because `crm_mon` shows neither notifications nor pauses between actions."""
+        try:
+            output = commands.run("crmadmin", "--status", dc, timeout_seconds=_DC_TIMEOUT_SECONDS)
+        except ClusterError:
+            return False
+        return "S_IDLE" in output
+
+    def apply(self, change: Change) -> None:
+        """Run the commands for a change."""
+        if self._last_poll is None:
+            raise ClusterError("the cluster has not been read yet")
+        for command in build_commands(change, *self._last_poll, time.time()):
+            commands.run(*command)
+
+    def could_run(self, resource: str, node: str) -> bool:
+        """Simulate a move, starting from the live CIB."""
+        return scheduler.could_run(read_view(), resource, node, self._scheduler_folder)
+
+    def wait_for_event(self, timeout_seconds: float) -> bool:
+        """Wait for Pacemaker to run the alert agent."""
+        has_alert = bool(select.select([self._alerts], [], [], timeout_seconds)[0])
+        if has_alert:
+            os.read(self._alerts, select.PIPE_BUF)
+        return has_alert
+
+    def find_unreachable(self, members: Mapping[str, int]) -> frozenset[str]:
+        """Query Corosync's links."""
+        return self._links.find_unreachable(members)
+
+
+def _has_stopped_here(previous: Cluster, cluster: Cluster) -> bool:
+    """Return True if a followed resource appears stopped here, and was not known to be."""
+    node = cluster.node_name
+    return cluster.is_joined and any(
+        node not in service.resource_states
+        and (not previous.is_joined or node in previous.services[name].resource_states)
+        for name, service in cluster.services.items()
+    )
+
+
+def build_commands(
+    change: Change, view: ClusterView, cluster: Cluster, unix_time: float
+) -> list[Command]:
+    """Return the commands that make a change in a cluster. `unix_time` is the current time."""
+    configuration, node = view.configuration, cluster.node_name
+    if isinstance(change, ClearObstacles):
+        return list(_list_clear_commands(view, cluster, change.resource))
+    if isinstance(change, BeginMove):
+        move = constraints.build_move(
+            configuration, change.resource, node, change.request_id, unix_time
+        )
+        return [move.to_command()]
+    if isinstance(change, EndMove):
+        return [constraints.build_move_removal_command(change.request_id)]
+    if isinstance(change, SetPreference):
+        anchors = {name: service.anchor for name, service in cluster.services.items()}
+        preference = constraints.build_preference(
+            configuration, anchors[change.resource], change.node, anchors.values()
+        )
+        return [preference.to_command()]
+    # Pacemaker ignores an unchanged value even if the CIB has lost it in a join, so add the minute.
+    value = f"{change.instance_id}@{unix_time // 60:.0f}"
+    return [("attrd_updater", "--name", INSTANCE_ATTRIBUTE, "--update", value)]
+
+
+def _list_clear_commands(view: ClusterView, cluster: Cluster, name: str) -> Iterator[Command]:
+    node = cluster.node_name
+    for failure in cluster.services[name].failures.get(node, ()):
+        yield "crm_resource", "--cleanup", "--resource", failure.resource, "--node", node
+    manual_bans = constraints.build_manual_ban_removal(view.configuration, name, node)
+    if manual_bans.delete:
+        yield manual_bans.to_command()
+    if cluster.state == "standby":
+        for lifetime in ("forever", "reboot"):
+            attribute = ("--name", "standby", "--lifetime", lifetime, "--node", node)
+            yield "crm_attribute", "--delete", *attribute

@@ -1,0 +1,145 @@
+"""Combines the CIB and the output of `crm_mon` into a `Cluster`. This module runs no commands."""
+
+from __future__ import annotations
+
+import xml.etree.ElementTree as ET
+from collections.abc import Collection, Iterable
+from dataclasses import replace
+
+from eip_contract.service import DISABLED, RUNNING, UNKNOWN, UNMANAGED, ServiceInstance
+from eip_contract.validation import NAME_PATTERN
+
+from eip_agent.cluster import Cluster, Failure, Mode, Move, Service
+from eip_agent.pacemaker import constraints
+from eip_agent.pacemaker.cib import Configuration, find_probed, get_property
+from eip_agent.pacemaker.crm_mon import ResourceStatus, parse_nodes
+
+_STATES_WORST_FIRST = (
+    *("failed", "stopping", "starting", "unpromoted", "stopped"),
+    *(UNKNOWN, UNMANAGED, DISABLED, RUNNING),
+)
+
+
+class ClusterView:
+    """One reading of the cluster.
+
+    Attributes:
+        configuration: The resources and their dependencies.
+        status: The state of each primitive on each node.
+    """
+
+    def __init__(self, cib: ET.Element, crm_mon: ET.Element) -> None:
+        self._crm_mon = crm_mon
+        self.status = ResourceStatus(crm_mon)
+        self.configuration = Configuration(cib, self.status.promotable)
+        disabled = self.status.disabled
+        self._disabled = disabled | self.configuration.find_dependents(disabled)
+        self._probed = find_probed(cib)
+        self._stock_agents = self.configuration.find_stock_agents()
+        self._bans = constraints.parse_bans(cib)
+
+    def build_cluster(self, node_name: str, resources: Iterable[str]) -> Cluster:
+        """Return the cluster from the perspective of a node, without its quorum mode.
+
+        Raises:
+            ClusterError: Pacemaker does not know the node.
+        """
+        cib, cluster = self.configuration.cib, parse_nodes(self._crm_mon, node_name)
+        name = get_property(cib, "cluster-name")
+        return replace(
+            cluster,
+            name=name if NAME_PATTERN.match(name) else "unnamed",
+            revision=".".join(cib.get(key, "") for key in ("admin_epoch", "epoch", "num_updates")),
+            # Until a lost node is fenced, Pacemaker only assumes that its resources still run.
+            services={each: self._build_service(each, cluster.members) for each in resources},
+            moves=self._list_moves(self._bans),
+            externally_moved_ips=frozenset().union(*self._stock_agents.values()),
+        )
+
+    def _build_service(self, name: str, members: Collection[str]) -> Service:
+        configuration = self.configuration
+        own_parts = configuration.expand(name) if name in configuration.top_levels else []
+        if not own_parts:
+            return Service(error=f"Pacemaker has no primitive, group or clone named {name}")
+        parts, anchors = configuration.find_service(name), configuration.find_anchors(name)
+        states = {node: self._get_resource_state(own_parts, node) for node in members}
+        bundle = next((part for part in parts if part in configuration.bundles), "")
+        return Service(
+            parts=tuple(parts),
+            anchor=anchors[-1],
+            mode=self._get_mode(own_parts[0]),
+            resource_states={
+                node: state
+                for node, state in states.items()
+                if state not in ("stopped", "promoting")
+            },
+            instances={
+                node: self._build_instance(parts, node)
+                for node, state in states.items()
+                if state != "stopped"
+            },
+            failures={node: self._list_failures(parts, node) for node in members},
+            moves=self._list_moves([ban for ban in self._bans if ban.resource in anchors]),
+            preferred_node=constraints.get_preferred_node(configuration.cib, anchors[-1]),
+            moves_ip=name in self._stock_agents,
+            error=bundle and f"the service includes {bundle}, and bundles are not supported",
+        )
+
+    def _get_resource_state(self, parts: list[str], node: str) -> str:
+        """Return one of `Service.resource_states`, `stopped` or `promoting`."""
+        states = {self._get_part_state(part, node) for part in parts}
+        for state in ("failed", "stopping", RUNNING, "starting", UNKNOWN):
+            if state in states:
+                # A resource agent can refuse a promotion, so the IP waits for the result.
+                is_promoting = state == "starting" and parts[0] in self.status.promotable
+                return "promoting" if is_promoting else "started" if state == RUNNING else state
+        return "stopped"
+
+    def _get_part_state(self, part: str, node: str) -> str:
+        """Return one of `eip_contract.service.SERVICE_STATES`."""
+        if part in self.configuration.bundles:
+            return UNKNOWN
+        state = self.status.get_state(part, node)
+        if state not in ("stopped", "unpromoted"):
+            return state
+        if state == "stopped" and self._probed is not None and (part, node) not in self._probed:
+            return UNKNOWN
+        if self._get_mode(part) is Mode.DISABLED:
+            return DISABLED
+        return UNMANAGED if part in self.status.unmanaged else state
+
+    def _get_mode(self, part: str) -> Mode:
+        # An unmanaged resource keeps running even if it is disabled.
+        if part in self.status.unmanaged:
+            return Mode.UNMANAGED
+        return Mode.DISABLED if part in self._disabled else Mode.MANAGED
+
+    def _build_instance(self, parts: list[str], node: str) -> ServiceInstance:
+        """Return the worst state among a service's parts on a node, and the part that is in it."""
+        states = {part: self._get_part_state(part, node) for part in parts}
+        worst = min(states.values(), key=_STATES_WORST_FIRST.index)
+        if worst == RUNNING:
+            return ServiceInstance(node)
+        # Name a cause, and not a part that only waits for it.
+        candidates = [part for part in parts if states[part] == worst]
+        waiting = self.configuration.find_dependents(candidates)
+        part = next((each for each in candidates if each not in waiting), candidates[0])
+        has_failed = worst in ("stopped", "unpromoted") and self.status.find_failure(part, node)
+        return ServiceInstance(node, "failed" if has_failed else worst, part)
+
+    def _list_failures(self, parts: list[str], node: str) -> tuple[Failure, ...]:
+        failures = filter(None, (self.status.find_failure(part, node) for part in parts))
+        return tuple(each for each in failures if each.resource not in self._disabled)
+
+    def _list_moves(self, bans: Collection[constraints.Ban]) -> tuple[Move, ...]:
+        """Return one move for each request. A request can ban several top-level resources."""
+        failed_ids = {
+            ban.request_id
+            for ban in bans
+            for failure in self._list_failures(
+                self.configuration.find_service(ban.resource), ban.target
+            )
+            if failure.is_start
+        }
+        moves = (Move(ban.request_id, ban.target, ban.request_id in failed_ids) for ban in bans)
+        return tuple(dict.fromkeys(moves))

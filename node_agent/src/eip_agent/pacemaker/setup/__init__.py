@@ -1,0 +1,24 @@
+"""`eip-agent setup`, which prepares a Pacemaker cluster for the agent, and undoes that.
+
+    plan: What remains to be done. Start reading here.
+    checks: The reasons not to set up a cluster.
+    definitions: Converts a stock agent's resource to its replacement, and back.
+    edits: Builds the commands that change the CIB.
+    command: Reads the cluster, asks the operator, and runs the plan. Only this module does I/O.
+
+Terms:
+    stock agent: A resource agent that moves a floating IP itself, such as `awseip`.
+    swap: The change of a resource's agent, under the same ID and without a restart.
+"""
+
+
+class SetupError(Exception):
+    """Setup cannot continue. The message says why, and what the operator can do."""
+
+
+class NotReadyError(SetupError):
+    """Setup cannot continue yet, but the cause may clear without the operator's help."""
+
+
+class OtherNodeError(SetupError):
+    """Setup must run on another node first."""

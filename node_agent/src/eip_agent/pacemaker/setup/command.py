@@ -1,0 +1,185 @@
+"""Reads the cluster, shows the plan, asks the operator, and runs the plan's commands."""
+
+# ruff: noqa: T201 - printing is the purpose of the command
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import os
+import sys
+import tempfile
+import time
+import xml.etree.ElementTree as ET
+from collections.abc import Callable
+from typing import NamedTuple, TypeVar
+
+from eip_agent import status
+from eip_agent.cluster import ClusterError
+from eip_agent.config import Settings
+from eip_agent.pacemaker import commands, manager
+from eip_agent.pacemaker.setup import NotReadyError, OtherNodeError, SetupError
+from eip_agent.pacemaker.setup.edits import Command
+from eip_agent.pacemaker.setup.plan import (
+    WAIT_UNTIL_IDLE,
+    Plan,
+    check_swap_complete,
+    plan_leave,
+    plan_setup,
+)
+
+# The Ansible role depends on these exit statuses.
+EXIT_FAILED = 1
+EXIT_NOT_CONFIRMED = 2
+EXIT_OTHER_NODE = 75
+
+LOCK_PATH = "/run/eip-agent-setup.lock"
+READY_TIMEOUT_SECONDS = 60.0
+"""An agent that has just been installed needs a moment to learn its floating IPs."""
+_COMMAND_TIMEOUT_SECONDS = 180.0
+
+_T = TypeVar("_T")
+
+
+class Options(NamedTuple):
+    """The command line's flags, which eip-agent(8) describes."""
+
+    yes: bool = False
+    dry_run: bool = False
+    leave: bool = False
+    allow_dummy: bool = False
+
+
+def run_setup(settings: Settings, options: Options) -> int:
+    """Run `eip-agent setup`, and return its exit status."""
+    try:
+        with open(LOCK_PATH, "wb", opener=lambda path, flags: os.open(path, flags, 0o600)) as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            return _run_locked(settings, options)
+    except PermissionError:
+        print("Only root can change the cluster. Run this command with sudo.", file=sys.stderr)
+    except BlockingIOError:
+        print("Another eip-agent setup is running on this node.", file=sys.stderr)
+    except (SetupError, ClusterError, KeyboardInterrupt) as error:
+        print(str(error) or "Setup was interrupted.", file=sys.stderr)
+        if isinstance(error, OtherNodeError):
+            return EXIT_OTHER_NODE
+    return EXIT_FAILED
+
+
+def _run_locked(settings: Settings, options: Options) -> int:
+    plan = _retry(lambda: _create_plan(settings, options))
+    print("Setup will make these changes:" if plan.changes else "Nothing to change.")
+    for line in (*(f"  - {change}" for change in plan.changes), *plan.notes):
+        print(line)
+    if not plan.changes:
+        return os.EX_OK
+    _check_new_agents(plan)
+    if options.dry_run:
+        print("Nothing was changed, because this is a dry run.")
+        return os.EX_OK
+    if not options.yes and not _confirm():
+        print("Nothing was changed. To continue without a prompt, pass --yes.")
+        return EXIT_NOT_CONFIRMED
+    _run(WAIT_UNTIL_IDLE)  # A change to the CIB would abort a move that is in progress.
+    current = _retry(lambda: _create_plan(settings, options))
+    if current.changes != plan.changes:
+        raise SetupError("The cluster has changed in the meantime. Run this command again.")
+    _apply(current)
+    print("Done.")
+    if nodes := ", ".join(current.other_nodes):
+        print(f"Other floating IPs are active on {nodes}. Run this command there.")
+    elif options.leave:
+        print("Run this command on every other node.")
+        print(f"Then, on your workstation, run: eip-arbiter leave {settings.cluster_id}")
+    return os.EX_OK
+
+
+def _create_plan(settings: Settings, options: Options) -> Plan:
+    view = manager.read_view()
+    cluster = view.build_cluster(manager.read_node_name(), settings.resources)
+    if not cluster.is_joined or not cluster.dc:
+        raise NotReadyError("This node has not joined the cluster. Run: crm_mon -1")
+    if options.leave:
+        return plan_leave(view, cluster, is_agent_enabled=_is_agent_enabled())
+    pipe = os.path.join(settings.run_dir, manager.ALERT_PIPE)
+    return plan_setup(view, cluster, _read_ips(settings), pipe, allow_dummy=options.allow_dummy)
+
+
+def _read_ips(settings: Settings) -> dict[str, str]:
+    """Return the floating IPs that the running agent knows, by followed resource."""
+    try:
+        resources = status.read_status(settings)["resources"]
+    except status.StatusError:
+        return {}
+    ips = {name: resources.get(name, {}).get("ip") for name in settings.resources}
+    return {name: ip.partition("/")[0] for name, ip in ips.items() if ip}
+
+
+def _is_agent_enabled() -> bool:
+    """Return True if the agent is running, or would start at the next boot."""
+    for query in ("is-enabled", "is-active"):
+        with contextlib.suppress(ClusterError):
+            commands.run("systemctl", query, "eip-agent")
+            return True
+    return False
+
+
+def _check_new_agents(plan: Plan) -> None:
+    """Probe with each new agent. A stock agent fails if the node has lost its EC2 permissions."""
+    for name, patch in plan.probes.items():
+        with tempfile.TemporaryDirectory() as folder:
+            path = os.path.join(folder, "cib.xml")
+            ET.ElementTree(commands.query_cib()).write(path)
+            _run(patch, CIB_file=path)
+            try:
+                _run(("crm_resource", "--force-check", "--resource", name), CIB_file=path)
+            except ClusterError as error:
+                raise SetupError(
+                    f"The new agent of {name} does not find the IP on this node ({error}).\n"
+                    "Nothing was changed. An agent that calls EC2 needs the AWS CLI and its "
+                    "permissions on every node."
+                ) from error
+
+
+def _confirm() -> bool:
+    if not sys.stdin.isatty():
+        return False
+    print("Continue? [y/N] ", end="", flush=True)
+    return sys.stdin.readline().strip().lower() in ("y", "yes")
+
+
+def _apply(plan: Plan) -> None:
+    try:
+        for command in plan.commands:
+            _run(command)
+        if marker := plan.marker:
+            _run(WAIT_UNTIL_IDLE)
+            _retry(lambda: check_swap_complete(manager.read_view(), marker))
+        for command in plan.final_commands:
+            _run(command)
+    except (SetupError, ClusterError, KeyboardInterrupt) as error:
+        warning = "The cluster may still be in maintenance mode, in which nothing fails over. "
+        raise SetupError(
+            f"{str(error) or 'Setup was interrupted.'}\n"
+            f"{warning if plan.marker else ''}To finish, run this command again."
+        ) from error
+
+
+def _run(command: Command, **environment: str) -> None:
+    commands.run(*command, timeout_seconds=_COMMAND_TIMEOUT_SECONDS, environment=environment)
+
+
+def _retry(function: Callable[[], _T]) -> _T:
+    """Call a function once a second, until it raises no `NotReadyError` or the time is up."""
+    deadline, last_message = time.monotonic() + READY_TIMEOUT_SECONDS, ""
+    while True:
+        try:
+            return function()
+        except NotReadyError as error:
+            if time.monotonic() >= deadline:
+                raise
+            if str(error) != last_message:
+                last_message = str(error)
+                print(f"Waiting: {error}", flush=True)
+        time.sleep(1)

@@ -1,0 +1,207 @@
+"""Builds this node's reports from a snapshot. This module does no I/O."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from eip_contract.report import (
+    MAX_NODES,
+    MAX_PUBLIC_IPS,
+    NodeReport,
+    PacemakerStatus,
+    ResourceState,
+    Suspect,
+)
+from eip_contract.service import MAX_SERVICE_ENTRIES, ServiceStatus
+from eip_contract.state import SETTLED
+
+from eip_agent import __version__
+from eip_agent.cluster import Mode
+from eip_agent.snapshot import DELIVERY_SECONDS, Condition, Outgoing, ReportNumber, Snapshot, Task
+
+STEADY_SECONDS = 10.0
+"""The report interval in the steady state. These reports are the main cost of a cluster."""
+FAST_SECONDS = 1.0
+"""The interval while a failover may be needed. The arbiter allows a holder 3 s of silence then."""
+CLAIM_SECONDS = 0.25
+"""The interval of a new claim. The arbiter has no timer, and decides only when a report arrives."""
+RECENT_SECONDS = 30.0
+"""How long a fault speeds up reports and polls. A lasting fault does not need that expense."""
+_TRANSITION_GAP_SECONDS = 6.0
+"""How long the cluster manager can show no action between two steps of a recovery."""
+
+
+def build_outgoing(snapshot: Snapshot) -> Outgoing:
+    """Return the next report, and the transport that should send it first.
+
+    Urgent reports use the function URL, which is faster. Heartbeats alternate, so that a broken
+    transport is noticed before a failover needs it.
+    """
+    report = _build_report(snapshot)
+    is_urgent = has_changed(snapshot) or _choose_interval(snapshot) < STEADY_SECONDS
+    prefers_url = snapshot.settings.function_url and (is_urgent or report.seq % 2 == 1)
+    transport = Task.FUNCTION_URL if prefers_url else Task.EVENTBRIDGE
+    return Outgoing(report, snapshot.now, transport, is_urgent)
+
+
+def has_changed(snapshot: Snapshot) -> bool:
+    """Return True if the next report would differ from the last in more than its times."""
+    if snapshot.outgoing is None:
+        return True
+    return _strip_times(snapshot.outgoing.report) != _strip_times(_build_report(snapshot))
+
+
+def _build_report(snapshot: Snapshot) -> NodeReport:
+    cluster, names = snapshot.cluster, snapshot.settings.resources
+    incarnation, seq = _choose_number(snapshot)
+    age_ms = _to_ms(snapshot.now - snapshot.polled_at)
+    # If a list is too long, keep this node, the current peers and the floating IPs.
+    kept = sorted(cluster.members, key=lambda name: name != cluster.node_name)[:MAX_NODES]
+    members = () if cluster.state == "unknown" else tuple(sorted(kept))
+    peers = sorted(snapshot.peers, key=lambda id_: (id_ not in cluster.instance_ids, id_))
+    floating_ips = {address.ip for address in snapshot.addresses.values()}
+    public_ips = sorted(snapshot.public_ips or (), key=lambda ip: ip not in floating_ips)
+    return NodeReport(
+        cluster_id=snapshot.settings.cluster_id,
+        node_name=cluster.node_name,
+        instance_id=snapshot.identity.instance_id,
+        availability_zone=snapshot.identity.availability_zone,
+        agent_version=__version__,
+        incarnation=incarnation,
+        seq=seq,
+        observed_at_ms=_to_ms(snapshot.unix_time),
+        next_report_within_ms=_to_ms(_choose_interval(snapshot)),
+        pacemaker=PacemakerStatus(
+            cluster.state, cluster.dc, cluster.quorate, cluster.quorum_mode, members, age_ms
+        ),
+        suspects=tuple(
+            Suspect(node, _to_ms(snapshot.get_age(Condition.LOST, node)))
+            for node in sorted(snapshot.lost_peers)[:MAX_NODES]
+        ),
+        resources={name: _build_resource(snapshot, name) for name in names},
+        pending_claims=snapshot.claims,
+        health_failures=cluster.health_failures,
+        public_ips=None if snapshot.public_ips is None else tuple(public_ips[:MAX_PUBLIC_IPS]),
+        request=snapshot.progress,
+        peers=tuple(peers[:MAX_NODES]),
+        absent_peers=tuple(id_ for id_ in peers[:MAX_NODES] if id_ not in cluster.instance_ids),
+        corosync_cluster=cluster.name,
+        externally_managed=tuple(filter(snapshot.is_moved_externally, names)),
+        fencing=dict(sorted(cluster.fencing.items())[:MAX_NODES]) if cluster.is_joined else {},
+    )
+
+
+def _build_resource(snapshot: Snapshot, name: str) -> ResourceState:
+    cluster, service, state = snapshot.cluster, snapshot.get_service(name), snapshot.get_state(name)
+    for_ms = _to_ms(snapshot.get_age(Condition.STATE, name, state))
+    entry = ResourceState(state, for_ms, group=_find_group(snapshot, name))
+    if not cluster.is_joined:
+        mode = snapshot.modes.get(name)
+        return replace(
+            entry,
+            service=ServiceStatus(is_disabled=True) if mode is Mode.DISABLED else None,
+            is_presumed_stopped=state == "unknown" and mode is None,
+        )
+    if not service.parts:
+        return replace(entry, is_missing=True)
+    failures = service.failures.get(cluster.node_name, ())
+    return replace(
+        entry,
+        service=_build_service(snapshot, name),
+        could_run=snapshot.prediction.could_run.get(name),
+        failed_resource=failures[0].resource if failures else "",
+    )
+
+
+def _build_service(snapshot: Snapshot, name: str) -> ServiceStatus:
+    service, nodes = snapshot.get_service(name), sorted(snapshot.get_service(name).instances)
+    is_interrupted = snapshot.get_since(Condition.INTERRUPTED, name) <= snapshot.now
+    # In a crash loop, the last restart might have worked.
+    is_busy = snapshot.get_age(Condition.QUIET) < _TRANSITION_GAP_SECONDS or any(
+        snapshot.find_crash_loop(name, node) for node in nodes
+    )
+    is_here = snapshot.cluster.node_name in service.instances
+    return ServiceStatus(
+        instances=tuple(snapshot.get_instance(name, node) for node in nodes[:MAX_SERVICE_ENTRIES]),
+        active_on=service.active_on[:MAX_SERVICE_ENTRIES],
+        resources=service.parts[:MAX_SERVICE_ENTRIES] if is_here else (),
+        interrupted_for_ms=_to_ms(snapshot.get_age(Condition.INTERRUPTED, name)),
+        is_recovering=is_interrupted and is_busy,
+        is_disabled=service.mode is Mode.DISABLED,
+    )
+
+
+def _find_group(snapshot: Snapshot, name: str) -> str:
+    """Return the first followed resource of the same service, or "" if the service has one IP."""
+    parts = set(snapshot.get_service(name).parts)
+    names = [n for n in snapshot.settings.resources if set(snapshot.get_service(n).parts) == parts]
+    return min(names) if parts and len(names) > 1 else ""
+
+
+def _choose_number(snapshot: Snapshot) -> ReportNumber:
+    """Return the next report's number, which must be higher than the number that the arbiter has.
+
+    The arbiter's number can be ahead after a quick restart or a clock error.
+    """
+    incarnation, seq = snapshot.outgoing.number if snapshot.outgoing else (snapshot.incarnation, -1)
+    own_id, status = snapshot.identity.instance_id, snapshot.status
+    stored = status.node(own_id).last_report or status.tombstones.get(own_id, (0, 0))
+    return (incarnation, seq + 1) if stored <= (incarnation, seq) else (stored[0] + 1, 0)
+
+
+def _choose_interval(snapshot: Snapshot) -> float:
+    """Return the seconds until the next report, assuming that nothing changes."""
+    cluster, lost = snapshot.cluster, snapshot.lost_peers
+    for name in snapshot.claims:
+        age = snapshot.get_age(Condition.CLAIM, name, snapshot.get_holder(name), lost)
+        if age < RECENT_SECONDS:
+            return CLAIM_SECONDS
+    is_unsettled = (
+        any(name in snapshot.addresses for name in snapshot.claims)
+        or snapshot.is_contested
+        or snapshot.request
+        # The arbiter expects fast reports from a holder that still lists the claimant as a member.
+        or any(node in cluster.members for node in lost)
+        or any(snapshot.get_age(Condition.LOST, node) < RECENT_SECONDS for node in lost)
+        # Each report makes the arbiter resume an unfinished move.
+        or any(address.phase != SETTLED for address in snapshot.addresses.values())
+        # A move can interrupt this node's reports, so the arbiter excuses its silence until a
+        # report from after the move has arrived.
+        or any(
+            snapshot.get_age(Condition.SETTLED, name, address.term) < DELIVERY_SECONDS
+            for name, address in snapshot.addresses.items()
+            if snapshot.has_ip(name)
+        )
+        or is_node_state_uncertain(snapshot)
+        # The report that did not arrive may have been important.
+        or DELIVERY_SECONDS <= snapshot.silence_seconds < RECENT_SECONDS
+    )
+    return FAST_SECONDS if is_unsettled else STEADY_SECONDS
+
+
+def is_node_state_uncertain(snapshot: Snapshot) -> bool:
+    """Return True if the node has recently lost its view, and may be in a partition unawares."""
+    state = snapshot.cluster.state
+    is_recent = snapshot.get_age(Condition.NODE_STATE, state) < RECENT_SECONDS
+    return state == "pending" or (state == "unknown" and is_recent)
+
+
+def _strip_times(report: NodeReport) -> NodeReport:
+    resources = {
+        name: replace(
+            each, for_ms=0, service=each.service and replace(each.service, interrupted_for_ms=0)
+        )
+        for name, each in report.resources.items()
+    }
+    return replace(
+        report,
+        seq=0,
+        observed_at_ms=0,
+        pacemaker=replace(report.pacemaker, age_ms=0),
+        suspects=tuple(Suspect(each.node_name, 0) for each in report.suspects),
+        resources=resources,
+    )
+
+
+def _to_ms(seconds: float) -> int:
+    return int(seconds * 1000)

@@ -1,0 +1,104 @@
+"""Determines when each task is due. This module does no I/O.
+
+Each function returns a monotonic time, which may be in the past or infinite. The daemon evaluates
+the functions whenever the snapshot changes, so no task needs to wake another.
+"""
+
+from __future__ import annotations
+
+import math
+
+from eip_agent.changes import plan_changes
+from eip_agent.failover_request import is_prediction_current
+from eip_agent.report import (
+    FAST_SECONDS,
+    RECENT_SECONDS,
+    STEADY_SECONDS,
+    has_changed,
+    is_node_state_uncertain,
+)
+from eip_agent.snapshot import NEVER, SETTLING_SECONDS, STATUS_SECONDS, Condition, Snapshot, Task
+
+LINK_SECONDS = 0.25
+"""The interval between queries of the links, each of which takes a few microseconds."""
+_BUSY_POLL_SECONDS = 0.5
+"""The interval between polls of a changing cluster. Alerts show only the end of an operation."""
+_HEAD_START_SECONDS = 0.15
+"""How long the function URL has to deliver an urgent report before EventBridge sends it too."""
+_PREDICTION_SECONDS = 180.0
+"""The interval between predictions for an unchanged cluster, whose rules can depend on the time."""
+_MAX_PREDICTION_SHARE = 0.1
+"""The share of the time that predictions for the status may take. A large cluster needs seconds."""
+
+
+def schedule_report(snapshot: Snapshot) -> float:
+    """Return when the next report must be built. The first waits for a poll of the cluster."""
+    if snapshot.polled_at == NEVER:
+        return math.inf
+    if snapshot.outgoing is None or has_changed(snapshot):
+        return snapshot.now
+    return snapshot.outgoing.created_at + snapshot.outgoing.report.next_report_within_ms / 1000
+
+
+def schedule_send(transport: Task, snapshot: Snapshot) -> float:
+    """Return when a transport must send the newest report. Each transport backs up the other."""
+    outgoing = snapshot.outgoing
+    if outgoing is None or snapshot.sent.get(transport, (0, 0)) >= outgoing.number:
+        return math.inf
+    if transport is outgoing.transport or snapshot.errors[outgoing.transport]:
+        return outgoing.created_at
+    return outgoing.created_at + (_HEAD_START_SECONDS if outgoing.is_urgent else FAST_SECONDS)
+
+
+def schedule_poll(snapshot: Snapshot) -> float:
+    """Return when the cluster must be polled."""
+    cluster, started_at = snapshot.cluster, snapshot.started_at[Task.CLUSTER]
+    if snapshot.alerted_at > started_at:
+        return snapshot.alerted_at
+    is_changing = cluster.is_joined and (cluster.is_in_transition or snapshot.is_moving)
+    if is_changing or started_at - snapshot.alerted_at < SETTLING_SECONDS:
+        return started_at + _BUSY_POLL_SECONDS
+    is_uncertain = (
+        is_node_state_uncertain(snapshot) or snapshot.is_contested or plan_changes(snapshot)
+    )
+    return started_at + (FAST_SECONDS if is_uncertain else STEADY_SECONDS)
+
+
+def schedule_prediction(snapshot: Snapshot) -> float:
+    """Return when the scheduler must be asked: before a move, after a change, and periodically."""
+    cluster, prediction, request = snapshot.cluster, snapshot.prediction, snapshot.request
+    if not cluster.is_joined:
+        return math.inf
+    is_outdated = prediction.revision != cluster.revision
+    if request and (snapshot.progress is None or snapshot.progress.state == "seen"):
+        if is_outdated or not is_prediction_current(snapshot, request):
+            return prediction.asked_at + prediction.duration_seconds + _BUSY_POLL_SECONDS
+    elif is_outdated and not cluster.is_in_transition:
+        # Wait for a pause, so that the query does not slow down a recovery.
+        quiet_at = snapshot.get_since(Condition.QUIET) + FAST_SECONDS
+        pause_seconds = max(FAST_SECONDS, prediction.duration_seconds / _MAX_PREDICTION_SHARE)
+        return max(quiet_at, prediction.asked_at + min(pause_seconds, _PREDICTION_SECONDS))
+    return prediction.asked_at + _PREDICTION_SECONDS
+
+
+def schedule_status(snapshot: Snapshot) -> float:
+    """Return when the arbiter's state must be read. The function URL also returns that state."""
+    read_at = max(snapshot.started_at[Task.DYNAMODB], snapshot.status_read_at)
+    if snapshot.is_moving or snapshot.claims:
+        return read_at + FAST_SECONDS
+    # Check soon whether the last report has arrived.
+    sent_at = snapshot.get_since(Condition.UNCONFIRMED, snapshot.confirmed)
+    if snapshot.silence_seconds >= RECENT_SECONDS:
+        sent_at = math.inf
+    return min(read_at + STATUS_SECONDS, max(read_at, sent_at) + FAST_SECONDS)
+
+
+def schedule_metadata(snapshot: Snapshot) -> float:
+    """Return when instance metadata must be read, which is sooner while a public IP may change."""
+    is_changing = snapshot.claims or any(
+        (address.ip in (snapshot.public_ips or ())) != snapshot.is_holder(name)
+        for name, address in snapshot.addresses.items()
+        if address.elastic_ip
+    )
+    is_fast = is_changing or snapshot.errors[Task.METADATA]
+    return snapshot.started_at[Task.METADATA] + (FAST_SECONDS if is_fast else STEADY_SECONDS)

@@ -1,0 +1,419 @@
+"""Everything that the agent knows, as one immutable value, and the facts that follow from it.
+
+The agent has no timers. Instead, `advance` lists the conditions that are true, and remembers since
+when. A rule then asks for a condition's age, as in `snapshot.get_age(Condition.LOST, "n1")`.
+"""
+
+from __future__ import annotations
+
+import enum
+import math
+from collections.abc import Hashable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from typing import NamedTuple, TypeVar
+
+from eip_contract.report import NodeReport, RequestProgress
+from eip_contract.service import INTERRUPTED_STATES, RUNNING, UNKNOWN, ServiceInstance
+from eip_contract.state import SETTLED, AddressStatus, ClusterStatus
+
+from eip_agent.aws.imds import Identity
+from eip_agent.cluster import Change, Cluster, Mode, Service
+from eip_agent.config import Settings
+
+NEVER = -math.inf
+DELIVERY_SECONDS = 2.0
+"""How long a report may take to appear in the arbiter's state. It usually takes under 0.5 s."""
+STATUS_SECONDS = 5.0
+"""The interval between reads of the arbiter's state. A failover request waits for the next read."""
+SETTLING_SECONDS = 15.0
+"""If the cluster manager has done nothing for this long, it has finished reacting to an event."""
+_MAX_POLL_AGE_SECONDS = 30.0
+"""The poll interval plus the timeouts of a poll's commands. An older result is unknown."""
+_STABLE_SECONDS = 20.0
+"""How long a resource must run without a failure to end a crash loop."""
+_CRASH_LOOP_FAILURES = 3
+"""How many failures, without a stable period in between, make a crash loop."""
+
+ReportNumber = tuple[int, int]
+"""The `(incarnation, seq)` that orders a node's reports."""
+Key = TypeVar("Key", bound=Hashable)
+
+
+class Task(enum.Enum):
+    """The work that can block. Each task calls one system, so a hang affects no other task."""
+
+    CLUSTER = "cluster"
+    LINKS = "links"
+    SCHEDULER = "scheduler"
+    METADATA = "metadata"
+    DYNAMODB = "dynamodb"
+    EVENTBRIDGE = "eventbridge"
+    FUNCTION_URL = "function_url"
+
+
+class Condition(enum.Enum):
+    """A fact whose duration matters. The values describe the arguments that identify it."""
+
+    NODE_STATE = "this node is in a state: (state)"
+    LOST = "a peer is unreachable: (node)"
+    QUIET = "no resource is starting, stopping or changing its role: ()"
+    STATE = "a followed resource is reported in a state on this node: (resource, state)"
+    SERVING = "a service runs on this node: (resource)"
+    INTERRUPTED = "an enabled service runs on no member: (resource)"
+    CLAIM = "this node claims an IP in an unchanged situation: (resource, holder, lost peers)"
+    SETTLED = "EC2 has moved an IP to this node: (resource, term)"
+    UNCONFIRMED = "this node has sent a newer report than the arbiter has: (the arbiter's number)"
+    REQUEST = "a failover request to this node is pending: (request ID)"
+    MOVE = "the ban of a move exists: (request ID)"
+    IDLE = "the DC is idle while a failover request is in a state: (progress)"
+
+
+@dataclass(frozen=True)
+class Outgoing:
+    """The newest report.
+
+    Attributes:
+        report: The report.
+        created_at: When the report was built.
+        transport: The transport that sends the report first.
+        is_urgent: Whether a failover may depend on the report.
+    """
+
+    report: NodeReport
+    created_at: float
+    transport: Task
+    is_urgent: bool
+
+    @property
+    def number(self) -> ReportNumber:
+        """The report's number."""
+        return self.report.incarnation, self.report.seq
+
+
+@dataclass(frozen=True)
+class Prediction:
+    """The scheduler's last response.
+
+    Attributes:
+        could_run: Whether each service would run on this node. A service is absent if the scheduler
+            gave no result for it.
+        revision: The `Cluster.revision` when the query began.
+        asked_at: When the query began.
+        duration_seconds: How long the query took.
+    """
+
+    could_run: Mapping[str, bool] = field(default_factory=dict)
+    revision: str = ""
+    asked_at: float = NEVER
+    duration_seconds: float = 0.0
+
+
+class FailureSeries(NamedTuple):
+    """The failures of one resource on one node that followed each other closely.
+
+    Attributes:
+        fail_count: The cluster manager's fail count at the last poll.
+        length: How many polls have seen that count rise during the series.
+        failed_at: When the count last rose.
+    """
+
+    fail_count: int = 0
+    length: int = 0
+    failed_at: float = NEVER
+
+
+@dataclass(frozen=True)
+class Snapshot:
+    """The agent's knowledge at one moment.
+
+    Attributes:
+        settings: The agent's settings.
+        identity: This EC2 instance.
+        incarnation: When the agent started, in Unix seconds by AWS's clock.
+        cluster: The last poll of the cluster. After a failed poll, only its `state` is current.
+        polled_at: When that poll began.
+        now: When the snapshot was taken.
+        unix_time: The same moment on this node's wall clock.
+        since: When each true condition became true, by `(Condition, *arguments)`.
+        local_states: The state of each followed resource on this node, as far as it is known.
+        modes: The last known mode of each followed resource. Empty if the cluster manager has not
+            run since the node booted.
+        failure_series: The recent failures, by (node, resource).
+        peers: The other instances that have been members since the agent started.
+        unreachable: The members without a working link.
+        alerted_at: When the cluster manager last announced an event, or a link last changed.
+        prediction: The scheduler's last response.
+        is_dc_idle: Whether the DC was idle just after the last poll. False if it was not queried.
+        progress: The progress of the failover request to this node.
+        pending_changes: When each change that is still needed was first planned.
+        applied_changes: The changes that were made during the current failover request.
+        status: The arbiter's last known state.
+        status_read_at: When the call that returned `status` began.
+        confirmed: This node's newest report that reached the arbiter in time, if there is any.
+        public_ips: The public IPs in instance metadata, or None if they are unknown.
+        outgoing: The newest report.
+        sent: The newest report that each transport has tried to send, or need not send.
+        started_at: When each task last began to run.
+        errors: Why each task's last run failed, or "" if it succeeded.
+    """
+
+    settings: Settings
+    identity: Identity
+    incarnation: int
+    cluster: Cluster
+    polled_at: float = NEVER
+    now: float = 0.0
+    unix_time: float = 0.0
+    since: Mapping[Hashable, float] = field(default_factory=dict)
+    local_states: Mapping[str, str] = field(default_factory=dict)
+    modes: Mapping[str, Mode] = field(default_factory=dict)
+    failure_series: Mapping[tuple[str, str], FailureSeries] = field(default_factory=dict)
+    peers: frozenset[str] = frozenset()
+    unreachable: frozenset[str] = frozenset()
+    alerted_at: float = NEVER
+    prediction: Prediction = field(default_factory=Prediction)
+    is_dc_idle: bool = False
+    progress: RequestProgress | None = None
+    pending_changes: Mapping[Change, float] = field(default_factory=dict)
+    applied_changes: frozenset[Change] = frozenset()
+    status: ClusterStatus = field(default_factory=lambda: ClusterStatus(0, {}, {}))
+    status_read_at: float = NEVER
+    confirmed: ReportNumber | None = None
+    public_ips: tuple[str, ...] | None = None
+    outgoing: Outgoing | None = None
+    sent: Mapping[Task, ReportNumber] = field(default_factory=dict)
+    started_at: Mapping[Task, float] = field(default_factory=lambda: dict.fromkeys(Task, NEVER))
+    errors: Mapping[Task, str] = field(default_factory=lambda: dict.fromkeys(Task, ""))
+
+    def get_since(self, condition: Condition, *arguments: Hashable) -> float:
+        """Return when a condition became true, or infinity if it is false."""
+        return self.since.get((condition, *arguments), math.inf)
+
+    def get_age(self, condition: Condition, *arguments: Hashable) -> float:
+        """Return for how many seconds a condition has been true, or 0 if it is false."""
+        return max(0.0, self.now - self.get_since(condition, *arguments))
+
+    def get_service(self, name: str) -> Service:
+        """Return a followed resource's service as of the last poll. It is empty before a poll."""
+        return self.cluster.services.get(name, _NO_SERVICE)
+
+    def get_state(self, name: str) -> str:
+        """Return the state to report for a followed resource: one of `report.RESOURCE_STATES`."""
+        return self.local_states.get(name, "unknown")
+
+    def get_instance(self, name: str, node: str) -> ServiceInstance:
+        """Return a service's state on a member.
+
+        A resource in a crash loop counts as failed, also while it restarts or appears to run.
+        """
+        instance = self.get_service(name).instances.get(node, ServiceInstance(node, "stopped"))
+        is_active = instance.state in (RUNNING, "starting", "stopping")
+        if is_active and (part := self.find_crash_loop(name, node)):
+            return ServiceInstance(node, "failed", part)
+        return instance
+
+    def find_crash_loop(self, name: str, node: str) -> str:
+        """Return a part of a service that keeps failing on a node, or ""."""
+        for failure in self.get_service(name).failures.get(node, ()):
+            series = self.failure_series.get((node, failure.resource), FailureSeries())
+            is_recent = self.polled_at - series.failed_at < _STABLE_SECONDS
+            if is_recent and series.length >= _CRASH_LOOP_FAILURES:
+                return failure.resource
+        return ""
+
+    def is_serving(self, name: str) -> bool:
+        """Return True if every enabled part of a service is known to run on this node."""
+        state = self.get_instance(name, self.cluster.node_name).state
+        return self.cluster.is_joined and state not in (*INTERRUPTED_STATES, UNKNOWN)
+
+    def get_holder(self, name: str) -> str | None:
+        """Return the instance ID of the holder of a followed resource's IP, if it is known."""
+        return self.addresses[name].holder if name in self.addresses else None
+
+    def is_holder(self, name: str) -> bool:
+        """Return True if a followed resource's IP was last known to be granted to this node."""
+        return self.get_holder(name) == self.identity.instance_id
+
+    def has_ip(self, name: str) -> bool:
+        """Return True if this node is the holder, and EC2 has confirmed the move of the IP."""
+        return self.is_holder(name) and self.addresses[name].phase == SETTLED
+
+    def is_moved_externally(self, name: str) -> bool:
+        """Return True if a resource agent such as `awseip` moves a followed resource's IP."""
+        ip = self.addresses[name].ip.partition("/")[0] if name in self.addresses else ""
+        return self.get_service(name).moves_ip or ip in self.cluster.externally_moved_ips
+
+    @cached_property
+    def addresses(self) -> dict[str, AddressStatus]:
+        """The floating IPs that follow the configured resources, by resource name."""
+        known = self.status.addresses
+        return {name: known[name] for name in self.settings.resources if name in known}
+
+    @cached_property
+    def lost_peers(self) -> frozenset[str]:
+        """The peers that have dropped out of the membership, or whose links are down."""
+        without_link = self.unreachable.intersection(self.cluster.members)
+        return (self.cluster.lost | without_link) - {self.cluster.node_name}
+
+    @cached_property
+    def claims(self) -> tuple[str, ...]:
+        """The resources that need their IP here. One that is also active on the holder does not."""
+        return tuple(
+            name
+            for name in self.settings.resources
+            if self.get_state(name) in ("starting", "started")
+            if not self.is_holder(name) and not self._is_active_on_holder(name)
+        )
+
+    def _is_active_on_holder(self, name: str) -> bool:
+        holder_name = self.status.node(self.get_holder(name)).name
+        # A replacement instance can have the same name as the holder.
+        is_peer = holder_name != self.cluster.node_name and holder_name not in self.lost_peers
+        return is_peer and holder_name in self.get_service(name).active_on
+
+    @property
+    def is_contested(self) -> bool:
+        """Whether another node claims an IP that this node holds."""
+        return any(ip.is_contested for name, ip in self.addresses.items() if self.is_holder(name))
+
+    @property
+    def request(self) -> AddressStatus | None:
+        """The IP that an operator wants to move to this node. Several requests take turns."""
+        own_id = self.identity.instance_id
+        return next((ip for ip in self.addresses.values() if ip.request_target == own_id), None)
+
+    @property
+    def is_moving(self) -> bool:
+        """Whether a failover request or its ban exists, for any node."""
+        return bool(self.cluster.moves) or any(ip.request_id for ip in self.addresses.values())
+
+    @property
+    def silence_seconds(self) -> float:
+        """How long this node has been waiting for the arbiter to store a report."""
+        return self.get_age(Condition.UNCONFIRMED, self.confirmed)
+
+    @property
+    def is_status_current(self) -> bool:
+        """Whether the arbiter stores this node's reports, and its state was read recently."""
+        if self.confirmed is None or self.outgoing is None:
+            return False
+        is_same_incarnation = self.confirmed[0] == self.outgoing.report.incarnation
+        is_recent = self.now - self.status_read_at < STATUS_SECONDS + DELIVERY_SECONDS
+        return is_same_incarnation and is_recent and self.silence_seconds < DELIVERY_SECONDS
+
+
+_NO_SERVICE = Service()
+
+
+def advance(snapshot: Snapshot, now: float, unix_time: float) -> Snapshot:
+    """Return the snapshot at a later time, with the ages of all conditions brought up to date."""
+    snapshot = replace(snapshot, now=now, unix_time=unix_time)
+    if now - snapshot.polled_at > _MAX_POLL_AGE_SECONDS:
+        snapshot = record_failed_poll(snapshot, snapshot.polled_at, is_disconnected=False)
+    return replace(snapshot, since=track(snapshot.since, _list_conditions(snapshot), now))
+
+
+def track(since: Mapping[Key, float], current: Iterable[Key], now: float) -> dict[Key, float]:
+    """Return since when each of the current keys has been present without interruption."""
+    return {key: since.get(key, now) for key in current}
+
+
+def _list_conditions(snapshot: Snapshot) -> Iterator[tuple[Hashable, ...]]:
+    cluster, lost = snapshot.cluster, snapshot.lost_peers
+    yield Condition.NODE_STATE, cluster.state
+    yield from ((Condition.LOST, node) for node in lost)
+    yield from ((Condition.MOVE, move.request_id) for move in cluster.moves)
+    for name in snapshot.claims:
+        yield Condition.CLAIM, name, snapshot.get_holder(name), lost
+    for name in filter(snapshot.has_ip, snapshot.addresses):
+        yield Condition.SETTLED, name, snapshot.addresses[name].term
+    for name in snapshot.settings.resources:
+        yield Condition.STATE, name, snapshot.get_state(name)
+        if cluster.is_joined:
+            yield from _list_service_conditions(snapshot, name)
+    if not cluster.is_in_transition:
+        yield (Condition.QUIET,)
+    if snapshot.confirmed and snapshot.outgoing and snapshot.confirmed < snapshot.outgoing.number:
+        yield Condition.UNCONFIRMED, snapshot.confirmed
+    if snapshot.request:
+        yield Condition.REQUEST, snapshot.request.request_id
+    if snapshot.is_dc_idle:
+        yield Condition.IDLE, snapshot.progress
+
+
+def _list_service_conditions(snapshot: Snapshot, name: str) -> Iterator[tuple[Hashable, ...]]:
+    service = snapshot.get_service(name)
+    if snapshot.is_serving(name):
+        yield Condition.SERVING, name
+    states = (snapshot.get_instance(name, each).state for each in service.instances)
+    if service.mode is not Mode.DISABLED and all(each in INTERRUPTED_STATES for each in states):
+        yield Condition.INTERRUPTED, name
+
+
+def record_poll(snapshot: Snapshot, cluster: Cluster, polled_at: float) -> Snapshot:
+    """Return the snapshot after a successful poll of the cluster."""
+    snapshot = replace(snapshot, cluster=cluster, polled_at=polled_at)
+    if cluster.state == "offline":
+        return _forget_active_resources(_forget_plans(snapshot))
+    if not cluster.is_joined:  # During a merge, the service keeps running on a joining node.
+        return _forget_plans(snapshot)
+    states = {
+        name: service.resource_states.get(cluster.node_name, "stopped")
+        for name, service in cluster.services.items()
+    }
+    return replace(
+        snapshot,
+        # Until its stop has finished, a resource may still be serving clients.
+        local_states={
+            n: "started" if state == "stopping" else state for n, state in states.items()
+        },
+        modes={name: service.mode for name, service in cluster.services.items()},
+        failure_series=dict(_update_failure_series(snapshot)),
+        peers=(snapshot.peers | cluster.instance_ids) - {snapshot.identity.instance_id},
+    )
+
+
+def record_failed_poll(snapshot: Snapshot, polled_at: float, *, is_disconnected: bool) -> Snapshot:
+    """Return the snapshot after a failed poll of the cluster."""
+    cluster = replace(snapshot.cluster, state="unknown")
+    snapshot = _forget_plans(replace(snapshot, cluster=cluster, polled_at=polled_at))
+    if is_disconnected:
+        return _forget_active_resources(snapshot)
+    return replace(snapshot, local_states={})
+
+
+def _forget_plans(snapshot: Snapshot) -> Snapshot:
+    return replace(snapshot, is_dc_idle=False, pending_changes={})
+
+
+def _forget_active_resources(snapshot: Snapshot) -> Snapshot:
+    """Keep only the stopped states, because a resource can outlive the cluster manager."""
+    stopped = {name: state for name, state in snapshot.local_states.items() if state == "stopped"}
+    return replace(snapshot, local_states=stopped)
+
+
+def _update_failure_series(snapshot: Snapshot) -> Iterator[tuple[tuple[str, str], FailureSeries]]:
+    for service in snapshot.cluster.services.values():
+        for node, failures in service.failures.items():
+            for resource, fail_count, _ in failures:
+                series = snapshot.failure_series.get((node, resource), FailureSeries())
+                if fail_count > series.fail_count:
+                    is_repeat = snapshot.polled_at - series.failed_at < _STABLE_SECONDS
+                    length = series.length + 1 if is_repeat else 1
+                    series = FailureSeries(fail_count, length, snapshot.polled_at)
+                yield (node, resource), series._replace(fail_count=fail_count)
+
+
+def record_status(snapshot: Snapshot, status: ClusterStatus, read_at: float) -> Snapshot:
+    """Return the snapshot with the arbiter's state, unless the snapshot has a newer state."""
+    is_same_table = status.table_id == snapshot.status.table_id
+    if is_same_table and status.version < snapshot.status.version:
+        return snapshot
+    own = status.node(snapshot.identity.instance_id)
+    confirmed = snapshot.confirmed if is_same_table and own.last_report else None
+    # A report that was delayed, for example by an outage, proves nothing about the present.
+    if own.last_report and not own.is_late:
+        confirmed = max(own.last_report, confirmed or own.last_report)
+    read_at = max(read_at, snapshot.status_read_at)
+    return replace(snapshot, status=status, status_read_at=read_at, confirmed=confirmed)

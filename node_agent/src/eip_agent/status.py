@@ -1,0 +1,164 @@
+"""Writes the daemon's status file, and prints it for `eip-agent status`.
+
+The file is in `run_dir`, so it survives a restart of the agent, but not a reboot.
+"""
+
+# ruff: noqa: T201 - printing is the purpose of the command
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import time
+from collections.abc import Iterator
+from typing import Any
+
+from eip_contract.state import SETTLED
+from eip_contract.validation import PARSE_ERRORS
+
+from eip_agent import __version__
+from eip_agent.cluster import Mode
+from eip_agent.config import Settings
+from eip_agent.report import STEADY_SECONDS
+from eip_agent.snapshot import DELIVERY_SECONDS, Snapshot
+
+EXIT_PROBLEMS = 1
+_FILE_NAME = "status.json"
+
+
+class StatusError(Exception):
+    """The daemon is not running, or its status cannot be read. The message ends with a command."""
+
+
+def write_status(snapshot: Snapshot) -> None:
+    """Replace the status file. Errors are ignored, because reports matter more."""
+    document = {
+        "instance_id": snapshot.identity.instance_id,
+        "node": snapshot.cluster.node_name,
+        "state": snapshot.cluster.state,
+        "resources": {name: _describe(snapshot, name) for name in snapshot.settings.resources},
+        "modes": {name: mode.value for name, mode in snapshot.modes.items()},
+        "problems": list(_list_problems(snapshot)),
+    }
+    _write(snapshot.settings, document)
+
+
+def write_startup_status(settings: Settings, problem: str) -> None:
+    """Replace the status file while a problem keeps the daemon from running its tasks."""
+    document = {
+        "instance_id": None,
+        "node": settings.node_name,
+        "state": "unknown",
+        "resources": {},
+        "modes": {name: mode.value for name, mode in read_last_modes(settings).items()},
+        "problems": [problem],
+    }
+    _write(settings, document)
+
+
+def _describe(snapshot: Snapshot, name: str) -> dict[str, Any]:
+    address, cluster = snapshot.addresses.get(name), snapshot.cluster
+    instance = snapshot.get_instance(name, cluster.node_name)
+    return {
+        "state": snapshot.get_state(name),
+        "service_state": instance.state if cluster.is_joined else "unknown",
+        "service_resources": snapshot.get_service(name).parts,
+        "could_run": snapshot.prediction.could_run.get(name) if cluster.is_joined else None,
+        "ip": address and address.ip,
+        "active_node": snapshot.status.node(snapshot.get_holder(name)).name or None,
+        "is_ip_moving": bool(address and address.phase != SETTLED),
+    }
+
+
+def _list_problems(snapshot: Snapshot) -> Iterator[str]:
+    cluster = snapshot.cluster
+    yield from (f"{task.value}: {error}" for task, error in snapshot.errors.items() if error)
+    if cluster.state in ("offline", "pending"):
+        yield "this node has not joined the cluster"
+    yield from (f"{node} is unreachable" for node in sorted(snapshot.lost_peers))
+    if snapshot.confirmed is None:
+        yield "the arbiter has not confirmed a report from this instance"
+    elif snapshot.silence_seconds >= DELIVERY_SECONDS:
+        yield f"the arbiter has confirmed no report for {snapshot.silence_seconds:.0f} s"
+    for name in snapshot.settings.resources:
+        if cluster.is_joined and (error := snapshot.get_service(name).error):
+            yield error
+        instance = snapshot.get_instance(name, cluster.node_name)
+        if cluster.is_joined and instance.state == "failed":
+            yield f"{instance.resource} has failed on this node"
+        if snapshot.confirmed and name not in snapshot.addresses:
+            yield f"the arbiter knows no floating IP that follows {name}"
+
+
+def _write(settings: Settings, document: dict[str, Any]) -> None:
+    header = {"version": __version__, "cluster_id": settings.cluster_id}
+    footer = {"pid": os.getpid(), "written_at": time.monotonic()}
+    path = os.path.join(settings.run_dir, _FILE_NAME)
+    with contextlib.suppress(OSError):
+        with open(f"{path}.new", "w", encoding="ascii") as file:
+            os.fchmod(file.fileno(), 0o640)
+            json.dump({**header, **document, **footer}, file)
+        os.replace(f"{path}.new", path)
+
+
+def _read(settings: Settings) -> Any:
+    with open(os.path.join(settings.run_dir, _FILE_NAME), "rb") as file:
+        return json.load(file)
+
+
+def read_last_modes(settings: Settings) -> dict[str, Mode]:
+    """Return the modes that an earlier run of the agent has seen since the node booted."""
+    with contextlib.suppress(OSError, *PARSE_ERRORS):
+        return {name: Mode(value) for name, value in _read(settings)["modes"].items()}
+    return {}
+
+
+def read_status(settings: Settings) -> dict[str, Any]:
+    """Return the running daemon's status, as `eip-agent status --json` prints it.
+
+    Raises:
+        StatusError: The daemon is not running, or the caller may not read its status.
+    """
+    try:
+        document: dict[str, Any] = _read(settings)
+        age = time.monotonic() - document.pop("written_at")
+        is_running = os.path.exists(f"/proc/{document['pid']:d}") and age < 2 * STEADY_SECONDS
+    except PermissionError:
+        raise StatusError(
+            "The agent's status is not readable. Run: sudo eip-agent status"
+        ) from None
+    except (OSError, *PARSE_ERRORS):
+        is_running = False
+    if not is_running:
+        raise StatusError("The agent is not running. Run: systemctl status eip-agent")
+    return document
+
+
+def print_status(settings: Settings, *, as_json: bool) -> int:
+    """Print the daemon's status, and return the command's exit status."""
+    try:
+        document = read_status(settings)
+    except StatusError as error:
+        print(json.dumps({"error": str(error)}) if as_json else error)
+        return os.EX_UNAVAILABLE
+    if as_json:
+        print(json.dumps(document, indent=2))
+    else:
+        for line in _format(document):
+            # Error messages can contain text from AWS, which must not control the terminal.
+            print("".join(each if each.isprintable() else " " for each in line))
+    return EXIT_PROBLEMS if document["problems"] else os.EX_OK
+
+
+def _format(document: dict[str, Any]) -> Iterator[str]:
+    yield f"Node {document['node']} of cluster {document['cluster_id']}: {document['state']}"
+    for name, each in document["resources"].items():
+        location = "The IP's location is unknown."
+        if each["active_node"]:
+            verb = "is moving to" if each["is_ip_moving"] else "is assigned to"
+            location = f"{each['ip']} {verb} {each['active_node']}."
+        yield f"{name}: the service's state on this node is {each['service_state']}. {location}"
+    yield from (f"Problem: {problem}" for problem in document["problems"])
+    if document["problems"]:
+        yield "Run: eip-agent doctor"

@@ -1,0 +1,247 @@
+"""The agent's tasks. Each calls one outside system, and records the result in the snapshot.
+
+This module creates no threads and reads only the clock that it is given, so a simulation can run it
+with its own clock and clients.
+"""
+
+from __future__ import annotations
+
+import threading
+import traceback
+from dataclasses import asdict, dataclass, replace
+from functools import partial
+from typing import Any, Callable, Protocol
+
+from eip_contract.state import ClusterStatus
+
+from eip_agent import schedule
+from eip_agent.arbiter import ArbiterClient
+from eip_agent.aws.http import AwsError
+from eip_agent.aws.imds import CredentialCache, InstanceMetadata
+from eip_agent.changes import is_safe, plan_changes
+from eip_agent.cluster import ClusterError, ClusterManager
+from eip_agent.failover_request import update_progress
+from eip_agent.log import ERROR, INFO, WARNING, log
+from eip_agent.report import build_outgoing, has_changed
+from eip_agent.snapshot import (
+    Prediction,
+    Snapshot,
+    Task,
+    advance,
+    record_failed_poll,
+    record_poll,
+    record_status,
+    track,
+)
+
+Schedule = Callable[[Snapshot], float]
+_TRANSPORTS = (Task.EVENTBRIDGE, Task.FUNCTION_URL)
+
+
+class Clock(Protocol):
+    """The `time` module, or a simulation's replacement."""
+
+    def monotonic(self) -> float:
+        """Return the seconds on a clock that never goes backward."""
+
+    def time(self) -> float:
+        """Return the seconds since the epoch."""
+
+
+class Store:
+    """Holds the current snapshot, which is all that threads share. No I/O occurs under its lock."""
+
+    def __init__(self, snapshot: Snapshot, changed: threading.Condition, clock: Clock) -> None:
+        self.snapshot, self._changed, self._clock = snapshot, changed, clock
+
+    def apply(self, function: Callable[[Snapshot], Snapshot]) -> Snapshot:
+        """Replace the snapshot atomically with a function of it, and return the new snapshot."""
+        with self._changed:
+            now, unix_time = self._clock.monotonic(), self._clock.time()
+            snapshot = function(replace(self.snapshot, now=now, unix_time=unix_time))
+            self.snapshot = advance(snapshot, now, unix_time)
+            self._changed.notify_all()
+            return self.snapshot
+
+    def update(self, **fields: Any) -> Snapshot:
+        """Set fields that only the calling thread writes, and return the new snapshot."""
+        return self.apply(lambda snapshot: replace(snapshot, **fields))
+
+    def wait(self, get_due_at: Schedule, max_seconds: float) -> bool:
+        """Wait until a schedule is due, and return True. Return False after `max_seconds`."""
+        deadline = self._clock.monotonic() + max_seconds
+        with self._changed:
+            while (due_at := get_due_at(self.snapshot)) > (now := self._clock.monotonic()):
+                if now >= deadline:
+                    return False
+                self._changed.wait(min(due_at, deadline) - now)
+            return True
+
+
+@dataclass(frozen=True)
+class Agent:
+    """The store and the clients, and the tasks that connect them."""
+
+    store: Store
+    manager: ClusterManager
+    arbiter: ArbiterClient
+    metadata: InstanceMetadata
+    credentials: CredentialCache
+
+    def list_schedules(self) -> dict[Task, Schedule]:
+        """Return the tasks for `run`, each with the function that determines when it is due."""
+        schedules: dict[Task, Schedule] = {
+            Task.CLUSTER: schedule.schedule_poll,
+            Task.SCHEDULER: schedule.schedule_prediction,
+            Task.METADATA: schedule.schedule_metadata,
+            Task.DYNAMODB: schedule.schedule_status,
+            Task.EVENTBRIDGE: partial(schedule.schedule_send, Task.EVENTBRIDGE),
+        }
+        if self.store.snapshot.settings.function_url:
+            schedules[Task.FUNCTION_URL] = partial(schedule.schedule_send, Task.FUNCTION_URL)
+        return schedules
+
+    def report(self) -> None:
+        """Build the next report, which makes the transports due. This never blocks."""
+        is_news = has_changed(self.store.snapshot)
+        snapshot = self.store.apply(lambda s: replace(s, outgoing=build_outgoing(s)))
+        if is_news and snapshot.outgoing:
+            report = snapshot.outgoing.report
+            log(
+                INFO,
+                "Reporting a change",
+                seq=report.seq,
+                node=report.pacemaker.state,
+                resources={name: entry.state for name, entry in report.resources.items()},
+                unreachable=[suspect.node_name for suspect in report.suspects],
+                claims=report.pending_claims,
+                request=report.request and asdict(report.request),
+            )
+
+    def run(self, task: Task) -> None:
+        """Run a scheduled task once."""
+        step = {
+            Task.CLUSTER: self._reconcile_cluster,
+            Task.SCHEDULER: self._predict,
+            Task.METADATA: self._read_metadata,
+            Task.DYNAMODB: self._read_status,
+        }.get(task, partial(self._send, task))
+        before = self.store.apply(lambda s: replace(s, started_at={**s.started_at, task: s.now}))
+        self._run_step(task, step, before)
+
+    def watch_cluster(self) -> None:
+        """Wait briefly for an event, and then check the links. Any change makes a poll due."""
+        if self.manager.wait_for_event(schedule.LINK_SECONDS):
+            self.store.apply(lambda s: replace(s, alerted_at=s.now))
+        self._run_step(Task.LINKS, self._read_links, self.store.snapshot)
+
+    def _run_step(self, task: Task, step: Callable[[Snapshot], None], before: Snapshot) -> None:
+        """Run a task's step. An error is recorded, and logged unless the task was failing."""
+        error, priority = "", WARNING
+        try:
+            step(before)
+        except (AwsError, ClusterError, OSError) as exception:
+            error = str(exception) or type(exception).__name__
+        except Exception:  # noqa: BLE001 - a defect in one task must not stop the reports
+            error, priority = traceback.format_exc(), ERROR
+        previous_error = before.errors[task]
+        if error == previous_error:
+            return
+        if not error:
+            log(INFO, "Task recovered", task=task.value)
+        elif priority == ERROR or not previous_error:
+            log(priority, "Task failed", task=task.value, reason=error)
+        self.store.apply(lambda s: replace(s, errors={**s.errors, task: error}))
+
+    def _reconcile_cluster(self, before: Snapshot) -> None:
+        """Poll the cluster, and then make at most one change, so that each has a current basis."""
+        try:
+            cluster = self.manager.read_cluster(before.cluster, before.settings.resources)
+        except Exception as error:
+            is_down = isinstance(error, ClusterError) and error.is_disconnected
+            self.store.apply(lambda s: record_failed_poll(s, before.now, is_disconnected=is_down))
+            raise
+        snapshot = self.store.apply(lambda s: record_poll(s, cluster, before.now))
+        if not cluster.is_joined:
+            return
+        dc = None if cluster.dc in snapshot.lost_peers else cluster.dc
+        needs_dc = snapshot.is_moving or (cluster.is_fragile and plan_changes(snapshot))
+        is_dc_idle = bool(dc and needs_dc and self.manager.is_idle(dc))
+        self.store.update(is_dc_idle=is_dc_idle)
+        snapshot = self.store.apply(lambda s: replace(s, progress=update_progress(s)))
+        changes = plan_changes(snapshot)
+        snapshot = self.store.update(
+            pending_changes=track(snapshot.pending_changes, changes, snapshot.now),
+            applied_changes=snapshot.applied_changes if snapshot.request else frozenset(),
+        )
+        if change := next((each for each in changes if is_safe(snapshot, each)), None):
+            if not snapshot.errors[Task.CLUSTER]:  # A change that keeps failing is logged once.
+                log(INFO, "Changing the cluster", change=repr(change), is_dc_idle=is_dc_idle)
+            # A command that fails with a timeout may still take effect, so it counts as applied.
+            self.store.update(applied_changes=snapshot.applied_changes | {change})
+            self.manager.apply(change)
+
+    def _read_links(self, before: Snapshot) -> None:
+        unreachable = self.manager.find_unreachable(before.cluster.members)
+        if unreachable != before.unreachable:
+            self.store.apply(lambda s: replace(s, unreachable=unreachable, alerted_at=s.now))
+
+    def _predict(self, before: Snapshot) -> None:
+        """Ask the scheduler whether each service could run here, unless it already does."""
+        could_run, errors = {}, []
+        try:
+            for name in before.settings.resources:
+                try:
+                    could_run[name] = before.is_serving(name) or self.manager.could_run(
+                        name, before.cluster.node_name
+                    )
+                except ClusterError as error:
+                    errors.append(error)
+        finally:
+            self.store.apply(
+                lambda s: replace(
+                    s,
+                    prediction=Prediction(
+                        could_run, before.cluster.revision, before.now, s.now - before.now
+                    ),
+                )
+            )
+        if errors:
+            raise errors[0]
+
+    def _send(self, transport: Task, before: Snapshot) -> None:
+        """Send the newest report. If that succeeds, the other transport skips the report."""
+        if (outgoing := before.outgoing) is None:
+            return
+
+        def mark_sent(transports: tuple[Task, ...], snapshot: Snapshot) -> Snapshot:
+            sent = {t: max(outgoing.number, snapshot.sent.get(t, (0, 0))) for t in transports}
+            return replace(snapshot, sent={**snapshot.sent, **sent})
+
+        self.store.apply(partial(mark_sent, (transport,)))
+        if transport is Task.EVENTBRIDGE:
+            self.arbiter.put_event(outgoing.report)
+        elif status := self.arbiter.call_function(outgoing.report):
+            self._record_status(status, before.now)
+        self.store.apply(partial(mark_sent, _TRANSPORTS))
+
+    def _read_status(self, before: Snapshot) -> None:
+        self._record_status(self.arbiter.get_status(), before.now)
+
+    def _record_status(self, status: ClusterStatus, read_at: float) -> None:
+        before = self.store.snapshot
+        after = self.store.apply(lambda s: record_status(s, status, read_at))
+        for name, address in after.addresses.items():
+            if address.holder != before.get_holder(name):
+                node = after.status.node(address.holder).name
+                log(INFO, "The active node has changed", resource=name, ip=address.ip, node=node)
+
+    def _read_metadata(self, before: Snapshot) -> None:
+        public_ips = None
+        try:
+            public_ips = self.metadata.public_ips()
+            if public_ips != before.public_ips:
+                self.arbiter.close_ipv4_connections()
+        finally:
+            self.store.update(public_ips=public_ips)
+            self.credentials.refresh()

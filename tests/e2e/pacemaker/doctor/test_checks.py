@@ -1,0 +1,231 @@
+"""The Pacemaker checks of `eip-agent doctor`, with Pacemaker's real tools on a CIB file."""
+
+from __future__ import annotations
+
+import subprocess
+import xml.etree.ElementTree as ET
+from pathlib import Path
+from typing import Any
+
+import pytest
+from eip_agent.cluster import Cluster
+from eip_agent.config import Settings
+from eip_agent.finding import Finding, Level
+from eip_agent.pacemaker import checks, manager
+from eip_agent.pacemaker.setup.plan import ALERT_AGENT, plan_setup
+from eip_contract import fencing
+
+from tests.e2e.pacemaker.clusters import BUNDLE, EIP, PRIMARY, REPLICA, build, database, started
+from tests.support.agent.cibs import colocate, locate, op_history, parameters, primitive
+from tests.support.agent.offline_cluster import OfflineCluster
+
+IP, PIPE = "203.0.113.7", "/run/eip-agent/alerts"
+ALERT = f"<alert id='a' path='{ALERT_AGENT}'><recipient id='r' value='{PIPE}'/></alert>"
+READY_EIP = primitive("eip", "multiple-active=stop_unexpected")
+DEVICE = "<primitive id='fence' class='stonith' type='fence_aws'/>"
+FENCING = "stonith-enabled=true"
+QUORUM_OUTPUT = """\
+Votequorum information
+----------------------
+Expected votes:   3
+Highest expected: 3
+Total votes:      {}
+Quorum:           {}  {}
+Flags:            Quorate
+"""
+
+
+def build_agent(name: str, agent: str, text: str) -> str:
+    """Return a primitive of the provider heartbeat with `name=value` parameters."""
+    attributes = f"id='{name}' class='ocf' provider='heartbeat' type='{agent}'"
+    return f"<primitive {attributes}>{parameters(f'{name}-p', text)}</primitive>"
+
+
+def load(
+    cluster: OfflineCluster,
+    resources: str = READY_EIP,
+    *constraints: str,
+    options: str = "",
+    alert: str = ALERT,
+    votes: tuple[int, int] = (2, 1),
+    **more: Any,
+) -> None:
+    """Load a cluster that is set up, in which the checks run on the standby node n2."""
+    text = build(resources, *constraints, options=f"dc-version=2.1.5 {options}", **more)
+    cluster.load(text.replace("</configuration>", f"<alerts>{alert}</alerts></configuration>"))
+    cluster.commands.install("crm_node", "echo n2")
+    output = QUORUM_OUTPUT.format(*votes, "Activity blocked" * (votes[0] < votes[1]))
+    cluster.commands.install("corosync-quorumtool", f"echo '{output}'")
+
+
+def run_checks(resource: str = "eip", absent_ip: str = "", ip: str = IP) -> list[Finding]:
+    """Return the findings that are not `ok`."""
+    ips, absent_ips = ({resource: each} if each else {} for each in (ip, absent_ip))
+    findings = checks.run_checks(Settings(resources=(resource,)), ips, absent_ips)
+    problems = [each for each in findings if each.level is not Level.OK]
+    assert all("Run: " in each.remediation for each in problems)
+    return problems
+
+
+def assert_only(findings: list[Finding], level: Level, check: str, text: str) -> None:
+    assert [(each.level, each.check) for each in findings] == [(level, check)], findings
+    assert text in findings[0].message
+
+
+def test_reference_setup_passes_after_setup_and_is_not_changed(
+    cluster: OfflineCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (temporary := tmp_path / "temporary").mkdir()
+    monkeypatch.setattr("tempfile.tempdir", str(temporary))
+    load(cluster, EIP, alert="", options="no-quorum-policy=ignore")
+    alert, merge = run_checks()
+    assert_only([alert], Level.WARNING, "Setup", "Add the alert")
+    assert_only([merge], Level.WARNING, "Setup", "multiple-active=stop_unexpected on eip")
+    plan = plan_setup(
+        manager.read_view(), cluster.read("eip"), {"eip": IP}, PIPE, allow_dummy=False
+    )
+    for command in plan.final_commands:
+        subprocess.run(command, check=True)
+    before = cluster.path.read_bytes()
+    assert run_checks() == []
+    assert (cluster.path.read_bytes(), list(temporary.iterdir())) == (before, [])
+
+
+def test_unreadable_cluster_is_a_failure(cluster: OfflineCluster) -> None:
+    cluster.commands.install("cibadmin", "echo 'Connection refused' >&2; exit 102")
+    assert_only(run_checks(), Level.FAILURE, "Pacemaker", "Connection refused")
+
+
+@pytest.mark.parametrize(
+    ("name", "text"), [("typo", "no primitive, group or clone named typo"), ("box", "bundles")]
+)
+def test_resource_that_cannot_be_followed_has_one_failure(
+    cluster: OfflineCluster, name: str, text: str
+) -> None:
+    load(cluster, READY_EIP + BUNDLE)
+    assert_only(run_checks(name), Level.FAILURE, "Resource", text)
+
+
+@pytest.mark.parametrize(("followed", "ip"), [("old", ""), ("eip", IP)])
+def test_stock_agent_that_is_followed_or_names_the_ip_fails(
+    cluster: OfflineCluster, followed: str, ip: str
+) -> None:
+    load(cluster, READY_EIP + build_agent("old", "awseip", f"elastic_ip={IP}"))
+    assert_only(run_checks(followed, ip=ip), Level.FAILURE, "Setup", "old still moves")
+
+
+@pytest.mark.parametrize("ip", [IP, ""])
+def test_stock_agent_for_another_ip_passes(cluster: OfflineCluster, ip: str) -> None:
+    load(cluster, READY_EIP + build_agent("old", "awseip", "elastic_ip=192.0.2.1"))
+    assert run_checks(ip=ip) == []
+
+
+def test_unknown_agent_that_names_the_ip_is_a_warning(cluster: OfflineCluster) -> None:
+    load(cluster, READY_EIP + build_agent("custom", "takeover", f"address={IP}"))
+    assert_only(run_checks(), Level.WARNING, "Setup", "custom seems to move")
+
+
+def test_pacemaker_without_stop_unexpected_is_a_warning(cluster: OfflineCluster) -> None:
+    load(cluster, EIP, options="dc-version=2.1.2")
+    assert_only(run_checks(), Level.WARNING, "Setup", "restarts the service")
+
+
+@pytest.mark.parametrize(
+    ("device", "options", "is_ok"),
+    [
+        (DEVICE, "", True),
+        ("", "stonith-watchdog-timeout=10s have-watchdog=true", True),
+        ("", "stonith-watchdog-timeout=0", False),
+    ],
+    ids=["device", "watchdog", "nothing"],
+)
+def test_enabled_fencing_needs_a_device_or_a_watchdog(
+    cluster: OfflineCluster, device: str, options: str, is_ok: bool
+) -> None:
+    load(cluster, EIP + device, options=f"{FENCING} {options}")
+    findings = [each for each in run_checks() if each.check == "Fencing"]
+    assert [each.level for each in findings] == ([] if is_ok else [Level.FAILURE])
+
+
+def test_lost_node_that_awaits_fencing_is_a_warning(cluster: OfflineCluster) -> None:
+    load(cluster, EIP + DEVICE, options=FENCING)
+    online = "uname='n1' in_ccm='true' crmd='online' join='member'"
+    lost = "uname='n1' in_ccm='false' crmd='offline' join='down'"
+    cluster.load(cluster.path.read_text().replace(online, lost))
+    findings = {each.check: each for each in run_checks()}
+    assert_only([findings["Fencing"]], Level.WARNING, "Fencing", "has yet to fence n1")
+    assert_only([findings["Quorum"]], Level.WARNING, "Quorum", "no other node")
+
+
+def test_failed_fencing_is_a_failure() -> None:
+    """The fencing history is not in the CIB, so this test cannot use `crm_mon`."""
+    cib = ET.fromstring(build(DEVICE))  # noqa: S314 - the test's own XML
+    state = Cluster("n2", fencing={"n1": fencing.FAILED, "n3": fencing.DOWN})
+    findings = list(checks.check_fencing(cib, state))
+    assert_only(findings, Level.FAILURE, "Fencing", "failed to fence n1")
+
+
+@pytest.mark.parametrize(
+    ("options", "votes", "level"),
+    [
+        ("", (2, 1), Level.WARNING),
+        ("no-quorum-policy=ignore", (3, 2), Level.WARNING),
+        ("", (3, 2), Level.NOTE),
+        (FENCING, (2, 1), None),
+    ],
+)
+def test_promotable_service_without_fencing_is_reported(
+    cluster: OfflineCluster, options: str, votes: tuple[int, int], level: Level | None
+) -> None:
+    resources = READY_EIP + database() + DEVICE
+    colocation = colocate("eip", "c", "with-rsc-role='Promoted'")
+    history = {"n1": started("eip") + PRIMARY, "n2": REPLICA}
+    scores = dict.fromkeys(history, "master-db=5")
+    load(cluster, resources, colocation, options=options, votes=votes, transient=scores, **history)
+    findings = [(each.level, "unsupported" in each.message) for each in run_checks()]
+    assert findings == ([(level, True)] if level else [])
+
+
+@pytest.mark.parametrize("votes", [(2, 2), (1, 2)])
+def test_quorum_without_a_spare_vote_fails_unless_it_is_ignored(
+    cluster: OfflineCluster, votes: tuple[int, int]
+) -> None:
+    load(cluster, votes=votes)
+    assert_only(run_checks(), Level.FAILURE, "Quorum", f"needs 2 of the {votes[0]} current votes")
+    load(cluster, votes=votes, options="no-quorum-policy=ignore")
+    assert run_checks() == []
+
+
+def test_unknown_votes_and_unknown_prediction_are_warnings(cluster: OfflineCluster) -> None:
+    load(cluster)
+    for name in ("corosync-quorumtool", "crm_simulate"):
+        cluster.commands.install(name, "exit 1")
+    quorum, scheduler = run_checks()
+    assert_only([quorum], Level.WARNING, "Quorum", "cannot read")
+    assert_only([scheduler], Level.WARNING, "Scheduler", "cannot tell")
+
+
+def test_absent_ip_needs_a_resource_that_adds_it(cluster: OfflineCluster) -> None:
+    others = build_agent("web", "nginx", "ip=10.99.0.11")
+    load(cluster, READY_EIP + build_agent("vip", "IPaddr2", "ip=10.99.0.10") + others)
+    assert run_checks(absent_ip="10.99.0.10") == []
+    assert_only(run_checks(absent_ip="10.99.0.11"), Level.WARNING, "Local address", "10.99.0.11")
+
+
+def test_blocked_node_lists_only_its_own_bans(cluster: OfflineCluster) -> None:
+    bans = locate("eip", "n2", name="here"), locate("app", "n1", name="elsewhere")
+    load(cluster, READY_EIP + primitive("app"), *bans)
+    text = "Node state: online. Bans: here (on eip). Failed actions: none"
+    assert_only(run_checks(), Level.FAILURE, "Scheduler", text)
+
+
+def test_blocked_node_lists_its_failed_actions(cluster: OfflineCluster) -> None:
+    fail_count = {"n2": "fail-count-eip#start_0=INFINITY"}
+    load(cluster, n2=op_history("eip", rc=1), transient=fail_count)
+    text = "Bans: none. Failed actions: eip_start_0 ("
+    assert_only(run_checks(), Level.FAILURE, "Scheduler", text)
+
+
+def test_node_in_standby_mode_fails(cluster: OfflineCluster) -> None:
+    load(cluster, attributes={"n2": "standby=on"})
+    assert_only(run_checks(), Level.FAILURE, "Scheduler", "Node state: standby")

@@ -1,0 +1,79 @@
+"""The checks and their results. The invariants are in docs/internals/architecture.md."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Callable
+from typing import NamedTuple
+
+
+@enum.unique
+class Check(enum.Enum):
+    """A property that every run must have."""
+
+    # Safety, which applies at all times.
+    TERMS_INCREASE = "I1: terms only increase, and each term has one holder"
+    REPORTING_HOLDER_KEEPS_IP = "I2: a holder has 3 s to respond after each claim that is stored"
+    HEALTHY_HOLDER_KEEPS_IP = "I2: a holder that really serves and reports keeps its IP"
+    OUTAGE_MOVES_NOTHING = "I10: such a holder also keeps its IP after an outage of the arbiter"
+    GRANT_HAS_CLAIM = "I3: each grant rests on a fresh report of its target or of a witness"
+    WITNESS_IS_CURRENT = "I3: a witness never overrules a newer report of the target"
+    GRANT_GOES_TO_MEMBER = "I8: a clone of a node never gets an IP"
+    REPORT_IS_FOR_OWN_CLUSTER = "I8: a report is stored only for its sender's cluster"
+    UNTAGGED_MEMBER_STAYS = "a member that loses its tag stays registered"
+    CALL_HAS_GRANT = "the arbiter moves an IP only to the holder of the call's term"
+    CALL_MEETS_DEADLINE = "an EC2 call begins only if it can end before the move's deadline"
+    CALL_SPARES_SERVING_NODE = "no call takes an IP from a healthy node for one that runs nothing"
+    CONFIRMED_MOVE_HAPPENED = "a move is confirmed only if the IP has reached its holder"
+    REPORT_IS_TRUE = "a node that has been serving and reporting for a while claims its IPs"
+    AGENT_MOVES_ONLY_ON_REQUEST = "an agent moves the service only for a request to its node"
+    RESPONSE_IS_TRUE = "a request that is refused is not stored, and one that is accepted is"
+    STATUS_SHOWS_OUTAGE = "the status is not ok while clients have been down for a while"
+    NO_FALSE_DOWN = "no confirmed DOWN opens while a healthy node has been serving for a while"
+    CALL_RATE = "the arbiter stays within its limits for EC2 calls and notifications"
+    NO_CRASH = "neither the agent nor the arbiter raises an unexpected exception"
+
+    # Recovery, which applies after the faults of each episode have ended.
+    SERVICE_RECOVERS = "I5, I6: one node runs the service, and it has all IPs and their grants"
+    STATUS_RECOVERS = "the status is ok, DOWN is resolved, and the agents are in the steady state"
+    REQUEST_IS_RECORDED = "I9: the history has the author and the outcome of each stored request"
+    REPLAY_CHANGES_NOTHING = "I5: old reports that are delivered again move no IP"
+
+    # Deadlines, which apply to episodes with a single fault.
+    NO_NEEDLESS_DOWNTIME = "a fault that leaves the active node's service alone affects no client"
+    TAKEOVER_IN_TIME = "the IP soon reaches the service, while the fault continues"
+    REQUEST_IN_TIME = "the target of a failover request soon serves"
+    ONE_MOVE_PER_FAULT = "I7: one fault moves each IP at most once"
+    DOWN_ALERT_IN_TIME = "a lasting outage opens a DOWN alert in time"
+
+
+class Violation(NamedTuple):
+    """A failed check. `at` is the time in seconds since the start of the run."""
+
+    check: Check
+    at: float
+    details: str
+
+    def __str__(self) -> str:
+        return f"{self.at:.1f} s: {self.check.name.lower()}: {self.details}"
+
+
+class Verdicts:
+    """The results of the checks in one run.
+
+    Attributes:
+        evaluated: The checks that could have failed, because their preconditions were met.
+        violations: The first violation of each check.
+    """
+
+    def __init__(self, read_time: Callable[[], float], log: Callable[[str], None]) -> None:
+        self._read_time, self._log = read_time, log
+        self.evaluated: set[Check] = set()
+        self.violations: list[Violation] = []
+
+    def require(self, check: Check, condition: object, details: str) -> None:
+        """Evaluate a check. `details` describes the violation if the condition is false."""
+        self.evaluated.add(check)
+        if not condition and all(each.check is not check for each in self.violations):
+            self.violations.append(Violation(check, self._read_time(), details))
+            self._log(f"VIOLATION {self.violations[-1]}")

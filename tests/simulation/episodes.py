@@ -1,0 +1,288 @@
+"""Runs a plan, and checks the recovery after each episode and the deadlines of single faults."""
+
+from __future__ import annotations
+
+import math
+import traceback
+from collections import Counter
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field, replace
+from functools import partial
+
+from eip_arbiter.decision.models import Phase
+
+from tests.simulation.checks import Check, Violation
+from tests.simulation.faults import KINDS, Effect, Fault, Scope
+from tests.simulation.model.node import Node
+from tests.simulation.plans import Episode, Plan
+from tests.simulation.world import SAMPLE_SECONDS, World, open_world
+from tools.lab.limits import Limit
+
+STABLE_SECONDS = 5.0
+"""How long a cluster must stay recovered before the recovery counts."""
+REPLAYED_REPORTS = 10
+
+
+@dataclass
+class Outcome:
+    """What clients saw from the start of an episode until the cluster was in the steady state.
+
+    Attributes:
+        downtime_seconds: The time in which clients were down.
+        delay_seconds: The part of that time in which a node ran the service, but lacked an IP.
+        moves: The most times that one IP was granted to another node.
+        grants: The number of grants by rule.
+        serving_at_end: The name of the node that served when the last fault ended, or "".
+        first_served_at: When each node first served, in seconds since the start of the episode.
+        alerted_after_seconds: How long clients had been down when DOWN was first opened.
+    """
+
+    downtime_seconds: float = 0.0
+    delay_seconds: float = 0.0
+    moves: int = 0
+    grants: Counter[str] = field(default_factory=Counter)
+    serving_at_end: str = ""
+    first_served_at: dict[str, float] = field(default_factory=dict)
+    alerted_after_seconds: float = math.inf
+
+
+@dataclass
+class Result:
+    """The result of one run, with one outcome for each episode that ran."""
+
+    plan: Plan
+    violations: list[Violation]
+    evaluated: set[Check]
+    outcomes: list[Outcome] = field(default_factory=list)
+    simulated_seconds: float = 0.0
+    timeline: list[str] = field(default_factory=list)
+
+
+def run(plan: Plan, *, keep_timeline: bool = False) -> Result:
+    """Run a plan until its end or its first faulty episode. The result is always the same."""
+    outcomes = []
+    with open_world(plan, keep_timeline=keep_timeline) as world:
+        verdicts = world.verdicts
+        try:
+            run_episode(world, ())
+            for episode in plan.episodes:
+                if verdicts.violations:
+                    break
+                outcomes.append(run_episode(world, episode))
+        except Exception:  # noqa: BLE001 - one crash must not end a run of many seeds
+            verdicts.require(Check.NO_CRASH, False, traceback.format_exc())
+        return Result(
+            *(plan, list(verdicts.violations), verdicts.evaluated, outcomes),
+            simulated_seconds=world.loop.now,
+            timeline=list(world.timeline),
+        )
+
+
+def run_scenario(plan: Plan, *faults: Fault) -> Outcome:
+    """Run one episode on the cluster of a plan, and assert that it passes all checks."""
+    result = run(replace(plan, episodes=(faults,)), keep_timeline=True)
+    assert not result.violations, "\n".join((str(result.violations[0]), *result.timeline))
+    return result.outcomes[0]
+
+
+def run_episode(world: World, faults: Episode) -> Outcome:
+    """Inject faults, end them, and run until the cluster is in the steady state again."""
+    return _EpisodeRun(world, faults).run()
+
+
+class _EpisodeRun:
+    def __init__(self, world: World, faults: Episode) -> None:
+        self._world, self._faults, self._require = world, faults, world.verdicts.require
+        self._started_at, self._outcome = world.loop.now, Outcome()
+        active = world.find_serving_node()
+        world.nodes.sort(key=lambda node: (node is not active, node.name))
+
+    def run(self) -> Outcome:
+        world, outcome = self._world, self._outcome
+        moves_before, grants_before = world.observer.moves.copy(), world.observer.grants.copy()
+        lasting = self._run_faults()
+        is_recovered = self._await_service()
+        for end in lasting:
+            end()
+        if is_recovered and self._await_steady_state():
+            self._check_history()
+            self._check_replay()
+        outcome.moves = max((world.observer.moves - moves_before).values(), default=0)
+        outcome.grants = world.observer.grants - grants_before
+        if len(self._faults) == 1:
+            self._check_deadlines(*self._faults)
+        return outcome
+
+    def _step(self) -> None:
+        world, outcome = self._world, self._outcome
+        world.step()
+        if serving := world.find_serving_node():
+            outcome.first_served_at.setdefault(serving.name, world.loop.now - self._started_at)
+            return
+        outcome.downtime_seconds += SAMPLE_SECONDS
+        outcome.delay_seconds += SAMPLE_SECONDS * any(node.host.is_running for node in world.nodes)
+        if world.observer.down_opened_at > self._started_at:
+            seconds = world.observer.down_seconds
+            outcome.alerted_after_seconds = min(outcome.alerted_after_seconds, seconds)
+
+    def _run_faults(self) -> list[Callable[[], None]]:
+        """Run until the last finite fault ends, and return the functions that end the others."""
+        world, lasting = self._world, list[Callable[[], None]]()
+        seconds = max((f.at + f.seconds for f in self._faults if f.seconds < math.inf), default=0)
+        world.region.faults_end_at = ends_at = world.loop.now + seconds
+        for fault in self._faults:
+            advance = partial(_advance, self._inject(fault, world.nodes[fault.node]))
+            world.loop.at(fault.at, advance)
+            if fault.seconds < math.inf:
+                world.loop.at(fault.at + fault.seconds, advance)
+            else:
+                lasting.append(advance)
+        while world.loop.now + SAMPLE_SECONDS < ends_at:
+            self._step()
+        serving = world.find_serving_node()
+        self._outcome.serving_at_end = serving.name if serving else ""
+        self._step()
+        world.log("RECOVERY")
+        return lasting
+
+    def _inject(self, fault: Fault, node: Node) -> Iterator[None]:
+        world, kind = self._world, KINDS[fault.kind]
+        world.log(f"FAULT {fault.kind} on {node.name} (amount {fault.amount:.2f})")
+        world.scopes[kind.scope] += 1
+        injection = kind.inject(world, node, fault.amount)
+        next(injection)
+        yield
+        world.log(f"END of {fault.kind} on {node.name}")
+        world.scopes[kind.scope] -= 1
+        _advance(injection)
+
+    # Recovery.
+
+    def _await_service(self) -> bool:
+        """Run until the service has recovered. The time counts from the operator's last repair."""
+        world, limit = self._world, Limit.RECOVERY.seconds
+        if any(KINDS[fault.kind].scope is Scope.HIDDEN for fault in self._faults):
+            limit += Limit.ROUTE_REPAIR.seconds
+        repaired_at = broken_at = world.loop.now
+        while world.loop.now - broken_at < STABLE_SECONDS:
+            if world.repair():
+                repaired_at = world.loop.now
+            self._step()
+            if problem := _find_service_problem(world):
+                broken_at = world.loop.now
+            is_late = broken_at - repaired_at > limit or broken_at - self._started_at > 1000
+            self._require(Check.SERVICE_RECOVERS, not is_late, problem)
+            if is_late:
+                return False
+        return True
+
+    def _await_steady_state(self) -> bool:
+        world = self._world
+        deadline = world.loop.now + Limit.STEADY_STATE.seconds
+        while (problem := _find_unsteadiness(world)) and world.loop.now < deadline:
+            world.repair()
+            self._run_for(2.0)
+        self._require(Check.STATUS_RECOVERS, not problem, problem)
+        return not problem
+
+    def _run_for(self, seconds: float) -> None:
+        for _ in range(round(seconds / SAMPLE_SECONDS)):
+            self._step()
+
+    def _check_history(self) -> None:
+        world = self._world
+        entries = [
+            *world.region.store.history.values(),
+            *(world.state.outbox if world.state else ()),
+        ]
+        ended = {entry.facts.ended_request_id for entry in entries if entry.facts.request_outcome}
+        authors = {(entry.facts.request_id, entry.facts.by) for entry in entries}
+        for id_ in sorted(world.observer.stored_requests):
+            has_author = (id_, f"op-{id_}") in authors or id_.endswith("-back")
+            details = f"the history lacks the author or the outcome of {id_}"
+            self._require(Check.REQUEST_IS_RECORDED, has_author and id_ in ended, details)
+
+    def _check_replay(self) -> None:
+        """Deliver old reports again. The wait is also a pause before the next episode."""
+        world, grants = self._world, self._world.observer.grants.total()
+        sent = list(world.observer.sent.values())
+        for report, sent_at in world.rng.sample(sent, min(len(sent), REPLAYED_REPORTS)):
+            replay = partial(world.region.replay_report, report, sent_at)
+            world.loop.at(world.rng.uniform(0.0, 15.0), replay)
+        self._run_for(world.rng.uniform(20.0, 30.0))
+        is_unchanged = world.observer.grants.total() == grants
+        self._require(Check.REPLAY_CHANGES_NOTHING, is_unchanged, "an IP was granted again")
+
+    # Deadlines.
+
+    def _check_deadlines(self, fault: Fault) -> None:
+        world, outcome, effect = self._world, self._outcome, self._find_effect(fault)
+        details = f"{fault.kind}: {outcome}"
+        limit = 0 if effect in (Effect.NONE, Effect.DRIFT) else 1
+        self._require(Check.ONE_MOVE_PER_FAULT, outcome.moves <= limit, details)
+        if effect is Effect.NONE:
+            self._require(Check.NO_NEEDLESS_DOWNTIME, not outcome.downtime_seconds, details)
+        elif effect is Effect.DRIFT:
+            has_routes = "overlay" in world.plan.ips.values()
+            seconds = (Limit.ROUTE_REPAIR if has_routes else Limit.DRIFT_REPAIR).seconds
+            self._require(Check.TAKEOVER_IN_TIME, outcome.delay_seconds <= seconds, details)
+        elif effect is Effect.OUTAGE:
+            is_visible = fault.kind != "power_loss_everywhere"
+            seconds = (Limit.DOWN_ALERT if is_visible else Limit.UNCONFIRMED_DOWN_ALERT).seconds
+            is_alerted = outcome.alerted_after_seconds <= seconds + Limit.HEARTBEAT.seconds
+            self._require(Check.DOWN_ALERT_IN_TIME, is_alerted, details)
+        elif effect is not Effect.PLANNED_OUTAGE:
+            is_in_time = outcome.serving_at_end and outcome.delay_seconds <= Limit.TAKEOVER.seconds
+            self._require(Check.TAKEOVER_IN_TIME, is_in_time, details)
+        if effect is Effect.REQUEST:
+            served_at = outcome.first_served_at.get(world.nodes[fault.node].name, math.inf)
+            seconds = Limit.FAILOVER_REQUEST.seconds + world.plan.options.start_seconds
+            self._require(Check.REQUEST_IN_TIME, served_at - fault.at <= seconds, details)
+
+    def _find_effect(self, fault: Fault) -> Effect:
+        """Return what a single fault may do to the clients of this cluster."""
+        effect, plan = KINDS[fault.kind].effect, self._world.plan
+        if effect is Effect.PARTITION and plan.size == 2:
+            # Either node can win the race to fence the other.
+            return Effect.NONE if plan.options.fencing == "none" else Effect.TAKEOVER
+        if effect in (Effect.PARTITION, Effect.TAKEOVER):
+            return Effect.TAKEOVER if fault.node == 0 else Effect.NONE
+        return effect
+
+
+def _advance(generator: Iterator[None]) -> None:
+    next(generator, None)
+
+
+def _find_service_problem(world: World) -> str:
+    """Return why the service has not recovered, or "" if it has."""
+    serving, state = world.find_serving_node(), world.state
+    if serving is None or state is None:
+        return "clients are down"
+    if others := [n.name for n in world.nodes if n is not serving and n.host.is_active]:
+        return f"the service also runs on {others}"
+    for resource in world.plan.ips:
+        address = state.addresses.get(resource)
+        if not address or (address.holder, address.phase) != (serving.instance_id, Phase.SETTLED):
+            return f"{resource} is not settled on {serving.name}"
+    return ""
+
+
+def _find_unsteadiness(world: World) -> str:
+    """Return why the cluster is not in the steady state, or "" if it is."""
+    serving = world.find_serving_node()
+    if (problem := _find_service_problem(world)) or serving is None:
+        return problem
+    if world.loop.now <= world.region.last_delivery_at:
+        return "an event is still being delivered"
+    preferred_node = serving.name if world.plan.options.fencing == "none" else ""
+    for node in world.nodes:
+        outgoing = node.agent and node.agent.store.snapshot.outgoing
+        if not outgoing or outgoing.report.next_report_within_ms < 1000 * Limit.HEARTBEAT.seconds:
+            return f"{node.name} does not report at the interval of the steady state"
+        if node.host.cib.move or node.host.cib.preferred_node != preferred_node:
+            return f"the constraints on {node.name} are wrong: {node.host.cib}"
+    status = world.read_status()
+    if status["state"] != "ok":
+        return f"the status is {status['state']}: {status['problems']}"
+    return "a DOWN alert is still open" if world.observer.open_outages else ""

@@ -1,0 +1,174 @@
+"""Derives a cluster and its episodes from a seed."""
+
+# ruff: noqa: S311 - runs must be reproducible, and no random value is a secret
+
+from __future__ import annotations
+
+import math
+import random
+from dataclasses import dataclass, field
+
+from tests.simulation.faults import KINDS, Effect, Fault
+from tests.simulation.model.pacemaker import Fencing, Options
+
+Episode = tuple[Fault, ...]
+
+SINGLE_FAULT_SECONDS = (45.0, 80.0)
+"""A single fault outlasts the slowest takeover, so that its end cannot hide a missing takeover."""
+OUTAGE_SECONDS = 110.0
+"""A single fault that leaves the service down outlasts the limit for DOWN."""
+
+_MOVES = ("standby_mode", "ban", "cluster_stop", "broken_service", "power_loss", "partition")
+_FREQUENT_KINDS = (*_MOVES, "partition", "failover", "switchover", "unreliable_ec2")
+
+
+@dataclass(frozen=True)
+class Plan:
+    """All inputs of one run.
+
+    Attributes:
+        seed: The seed of all random delays and errors.
+        size: The number of nodes.
+        ips: The kind of floating IP, `elastic` or `overlay`, by followed resource.
+        route_tables: The number of route tables of an overlay IP.
+        max_clock_error_seconds: How far the clock of a Lambda invocation can be off.
+    """
+
+    seed: int = 1
+    episodes: tuple[Episode, ...] = ()
+    size: int = 2
+    options: Options = field(default_factory=Options)
+    ips: dict[str, str] = field(default_factory=lambda: {"web": "elastic"})
+    route_tables: int = 2
+    has_function_url: bool = True
+    max_clock_error_seconds: float = 0.0
+
+
+def make_plan(seed: int) -> Plan:
+    """Return the plan of a seed."""
+    rng = random.Random(f"{seed} plan")
+    size = rng.choice((2, 2, 2, 2, 3, 3, 3, 5))
+    parts, followed = rng.choice(
+        (
+            (("web",), ("web",)),
+            (("eip", "web"), ("eip",)),
+            (("web", "eip"), ("eip",)),
+            (("eip", "vip", "web"), ("eip", "vip")),
+        )
+    )
+    fencings: tuple[Fencing, ...] = ("none", "none", "none", "power", "network")
+    fencing = rng.choice(fencings)
+    options = Options(
+        parts=parts,
+        token_seconds=rng.choice((1.0, 3.0)),
+        start_seconds=rng.choice((0.2, 0.5, 2.0, 8.0)),
+        stickiness=rng.choice((0, 100)),
+        stops_without_quorum=fencing != "none" or rng.random() < 0.5,
+        fencing=fencing,
+    )
+    weights = {
+        _make_single: 8,
+        _make_overlapping: 6,
+        _make_witness: 4,
+        _make_arbiter_outage: 2,
+        _make_split_brain: 2,
+        _make_doubtful_member: 2,
+        _make_unfinished_move: 1,
+    }
+    chosen = rng.choices(list(weights), list(weights.values()), k=2 if size == 2 else 1)
+    return Plan(
+        seed=seed,
+        episodes=tuple(make(rng, size) for make in chosen),
+        size=size,
+        options=options,
+        ips={name: "overlay" if rng.random() < 0.25 else "elastic" for name in followed},
+        route_tables=rng.randint(1, 3),
+        has_function_url=rng.random() < 0.7,
+        max_clock_error_seconds=rng.choice((0.0, 0.0, 0.0, 0.25)),
+    )
+
+
+def _make_single(rng: random.Random, size: int) -> Episode:
+    """Return one fault. Those that can interrupt clients are more frequent."""
+    weights = [1 if kind.effect is Effect.NONE else 3 for kind in KINDS.values()]
+    (name,) = rng.choices([*KINDS, *_FREQUENT_KINDS], weights + [3] * len(_FREQUENT_KINDS))
+    effect = KINDS[name].effect
+    needs_standby_node = effect in (Effect.REQUEST, Effect.DRIFT) or rng.random() < 0.25
+    node = rng.randrange(1, size) if needs_standby_node else 0
+    seconds = OUTAGE_SECONDS if effect is Effect.OUTAGE else rng.uniform(*SINGLE_FAULT_SECONDS)
+    return (Fault(name, 0.0, seconds, node, rng.random()),)
+
+
+def _make_witness(rng: random.Random, size: int) -> Episode:
+    """Return moves to nodes whose agents are dead or slow, so that the arbiter needs a witness."""
+    faults = []
+    for node in rng.sample(range(1, size), rng.randint(1, size - 1)):
+        kind = rng.choice(("dead_agent", "dead_agent", "delayed_reports", "aws_unreachable"))
+        seconds = math.inf if kind != "delayed_reports" else 80.0
+        faults.append(Fault(kind, rng.uniform(0, 20), seconds, node, rng.random()))
+    if rng.random() < 0.5:
+        faults.append(Fault("delayed_reports", 0.0, 80.0, rng.randrange(size), rng.random()))
+    if rng.random() < 0.5:
+        faults.append(Fault("unreliable_reports", 0.0, 80.0, 0, rng.random()))
+    at = rng.uniform(15, 30)
+    for node in (0, *rng.choices(range(size), k=rng.randint(0, 2))):
+        faults.append(Fault(rng.choice(_MOVES), at, rng.uniform(5, 45), node, rng.random()))
+        at += rng.choice((0.5, 3.0, 10.0)) * rng.uniform(0.5, 1.5)
+    return tuple(faults)
+
+
+def _make_arbiter_outage(rng: random.Random, size: int) -> Episode:
+    """Return an outage of the arbiter that begins before or during a partition."""
+    kind = rng.choice(("dynamodb_outage", "lambda_outage"))
+    return (
+        Fault("partition", 5.0, 70.0, rng.randrange(1, size), rng.random()),
+        Fault(kind, rng.uniform(0, 20), rng.uniform(3, 40)),
+    )
+
+
+def _make_split_brain(rng: random.Random, size: int) -> Episode:
+    """Return a partition, and one more fault while it lasts."""
+    name = rng.choice(("failover", "manual_move", rng.choice(_MOVES), rng.choice(list(KINDS))))
+    return (
+        Fault("partition", 0.0, 70.0, rng.randrange(size), rng.random()),
+        Fault(name, rng.uniform(0, 30), rng.uniform(20, 60), rng.randrange(size), rng.random()),
+    )
+
+
+def _make_doubtful_member(rng: random.Random, size: int) -> Episode:
+    """Return a move while the arbiter has reason to doubt which instances are members."""
+    name = rng.choice(("clone", "removed_tag", "forged_reports"))
+    return (
+        Fault(name, 0.0, 80.0, rng.randrange(size), rng.random()),
+        Fault(rng.choice(_MOVES), rng.uniform(0, 70), rng.uniform(10, 30), 0, rng.random()),
+    )
+
+
+def _make_unfinished_move(rng: random.Random, size: int) -> Episode:
+    """Return a move that EC2 cannot make until the service has returned to its first node."""
+    name = rng.choice(("power_loss", "standby_mode", "broken_service"))
+    return (
+        Fault("ec2_outage", 0.0, rng.uniform(60, 75)),
+        Fault("standby_mode", 2.0, 15.0),
+        *(Fault(name, 20.0, 70.0, node) for node in range(1, size)),
+    )
+
+
+def _make_overlapping(rng: random.Random, size: int) -> Episode:
+    """Return two to twelve faults of any kind."""
+    count = rng.choice((2, 2, 3, 4, 6, 12))
+    names = rng.choices([*KINDS, *_FREQUENT_KINDS * 2], k=count)
+    # The members are known only from the table and from each other, so a clone can rightly take
+    # over after the table is lost, or after all members are replaced.
+    if "clone" in names:
+        names = [name for name in names if name not in ("new_table", "replacement")]
+    return tuple(
+        Fault(
+            name,
+            at=rng.uniform(0, 10 + 4 * count),
+            seconds=rng.choice((2.0, 10.0, 40.0, 70.0)) * rng.uniform(0.5, 1.2),
+            node=rng.choice((0, rng.randrange(size))),
+            amount=rng.random(),
+        )
+        for name in names
+    )

@@ -1,0 +1,394 @@
+"""The checks that apply at all times, whatever the faults are.
+
+The checks use what really happened: which node ran the service, where EC2 had each IP, and when
+each report was sent and stored. They never ask which rule made a decision.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter, defaultdict
+from typing import TYPE_CHECKING, NamedTuple
+
+from eip_agent.cluster import BeginMove, Change, ClearObstacles
+from eip_arbiter.arbitration.notifications import PROBLEM_OPENED, PROBLEM_RESOLVED, Notification
+from eip_arbiter.decision.models import Address, ClusterState
+from eip_contract.report import NodeReport
+
+from tests.simulation.checks import Check
+from tests.simulation.faults import Scope
+from tests.simulation.model.clock import EPOCH_SECONDS
+from tests.simulation.model.ec2 import (
+    MANUAL_CHANGE_TERM,
+    MAX_DESCRIBE_LAG_SECONDS,
+    AssociationChange,
+)
+from tests.simulation.model.lambda_runtime import Invocation, get_invocation
+from tests.simulation.model.node import Node
+from tests.simulation.model.pacemaker import Stack
+from tests.simulation.model.ports import ObservedStore
+from tests.simulation.model.region import RECONCILER_INTERVAL_SECONDS
+from tools.lab.limits import CALLS_PER_MINUTE, NOTIFICATIONS_PER_MINUTE, Limit
+
+if TYPE_CHECKING:
+    from tests.simulation.world import World
+
+NEVER = -math.inf
+TIMESTAMP_SECONDS = 1.0
+"""The resolution of EventBridge's timestamps."""
+STOP_EVENT_SECONDS = 180.0
+"""How late EC2's event about a stop can arrive, if it is delayed and then retried twice."""
+STATUS_INTERVAL_SECONDS = 5.0
+
+
+class StoredReport(NamedTuple):
+    """A node's newest report in the table, with the true times at which it was sent and stored."""
+
+    report: NodeReport
+    sent_at: float
+    stored_at: float
+
+    def is_claim(self, resource: str) -> bool:
+        entry = self.report.resources.get(resource)
+        return entry is not None and entry.state in ("starting", "started")
+
+    def shows_on(self, resource: str, node: str) -> bool:
+        entry = self.report.resources.get(resource)
+        return bool(entry and entry.service and node in entry.service.active_on)
+
+
+class SafetyObserver:
+    """Receives the events of a run, and checks each one.
+
+    Attributes:
+        sent: Each report that a node has sent, with the time of its first transmission.
+        grants: The number of grants by rule, for the summary.
+        moves: How often each resource's IP was granted to another node.
+        stored_requests: The IDs of the failover requests that the table has contained.
+        open_outages: The keys of the DOWN alerts that are open.
+        down_opened_at: When a DOWN alert was last opened.
+        down_seconds: For how long clients have been down, or 0.
+    """
+
+    def __init__(self, world: World) -> None:
+        self._world, self._loop, self._require = world, world.loop, world.verdicts.require
+        self.sent: dict[tuple[str, int, int], tuple[NodeReport, float]] = {}
+        self.grants: Counter[str] = Counter()
+        self.moves: Counter[str] = Counter()
+        self.stored_requests: set[str] = set()
+        self.open_outages: set[str] = set()
+        self.down_opened_at = NEVER
+        self.down_seconds = self._served_seconds = 0.0
+        self._stored: dict[str, StoredReport] = {}
+        self._granted: set[tuple[str, int, str]] = set()
+        self._visited_at: dict[tuple[str, str], float] = {}
+        self._request_targets: dict[str, Node] = {}
+        self._rates: Counter[tuple[str, str, float]] = Counter()
+        self._healthy_seconds: defaultdict[Node, float] = defaultdict(float)
+        self._active_at: defaultdict[Node, float] = defaultdict(lambda: NEVER)
+        self._silent_at: defaultdict[Node, float] = defaultdict(lambda: NEVER)
+        self._stopped_at: defaultdict[Node, float] = defaultdict(lambda: NEVER)
+        self._retagged_at: defaultdict[Node, float] = defaultdict(lambda: NEVER)
+        self._scope_at: defaultdict[Scope, float] = defaultdict(lambda: NEVER)
+        self._untagged_since: dict[str, float] = {}
+        self._is_in_outage = False
+
+    # Conditions that last.
+
+    def sample(self, seconds: float) -> None:
+        """Record the present state, which has lasted for `seconds`, and check it."""
+        world, now = self._world, self._loop.now
+        is_in_outage = bool(world.scopes[Scope.OUTAGE])
+        # The holder gets more time only once, so a second outage in a row counts as lost reports.
+        is_repeated = is_in_outage and not self._is_in_outage and self._was_recent(Scope.OUTAGE)
+        self._is_in_outage = is_in_outage
+        self._scope_at.update(dict.fromkeys(+world.scopes, now))
+        for node in world.nodes:
+            self._record_node(node)
+            is_healthy = node.is_reporting and node.host.is_running and node.host.stack is Stack.UP
+            if not is_healthy or is_repeated or world.scopes[Scope.UNRELIABLE]:
+                self._healthy_seconds[node] = 0.0
+            elif not is_in_outage:
+                self._healthy_seconds[node] += seconds
+        serving = world.find_serving_node()
+        self.down_seconds = 0.0 if serving else self.down_seconds + seconds
+        self._served_seconds = self._served_seconds + seconds if serving else 0.0
+        rivals = (node for node in world.nodes if node is not serving and node.host.is_running)
+        if serving and self._is_healthy(serving):
+            # These checks fail on a wrong decision, so they count whenever one was possible.
+            addresses = world.state.addresses.values() if world.state else ()
+            if any(rivals):
+                world.verdicts.evaluated.add(self._choose_holder_check())
+            if any(address.holder != serving.instance_id for address in addresses):
+                world.verdicts.evaluated.add(Check.CALL_SPARES_SERVING_NODE)
+        if now % STATUS_INTERVAL_SECONDS < seconds:
+            self._check_status()
+            self._check_untagged_members()
+
+    def _record_node(self, node: Node) -> None:
+        if not node.is_reporting:
+            self._silent_at[node] = self._loop.now
+        if node.instance_id in self._world.region.ec2.wrong_cluster_tags:
+            self._retagged_at[node] = self._loop.now
+        if node.host.is_active:
+            self._active_at[node] = self._loop.now
+
+    def _is_healthy(self, node: Node) -> bool:
+        """Return True if a node has long been serving, and sending reports that could arrive."""
+        is_event_pending = self._loop.now - self._stopped_at[node] < STOP_EVENT_SECONDS
+        return self._healthy_seconds[node] >= Limit.HEALTHY_NODE.seconds and not is_event_pending
+
+    def _was_recent(self, scope: Scope, seconds: float = Limit.HEALTHY_NODE.seconds) -> bool:
+        return self._loop.now - self._scope_at[scope] < seconds
+
+    def _is_arbiter_informed(self) -> bool:
+        """Return True unless a recent fault of AWS has hidden the truth from the arbiter."""
+        seconds = Limit.STATUS_IN_OUTAGE.seconds
+        return not (
+            self._was_recent(Scope.OUTAGE, seconds)
+            or self._was_recent(Scope.UNRELIABLE, seconds)
+            or self._was_recent(Scope.HIDDEN, Limit.ROUTE_REPAIR.seconds)
+        )
+
+    def _choose_holder_check(self) -> Check:
+        is_after_outage = self._was_recent(Scope.OUTAGE)
+        return Check.OUTAGE_MOVES_NOTHING if is_after_outage else Check.HEALTHY_HOLDER_KEEPS_IP
+
+    def _check_status(self) -> None:
+        if self.down_seconds > Limit.STATUS_IN_OUTAGE.seconds and self._is_arbiter_informed():
+            is_ok = self._world.read_status()["state"] == "ok"
+            self._require(Check.STATUS_SHOWS_OUTAGE, not is_ok, f"ok after {self.down_seconds} s")
+
+    def _check_untagged_members(self) -> None:
+        """Count the check as evaluated once the reconciler has seen a missing tag."""
+        now, untagged = self._loop.now, self._world.region.ec2.untagged
+        self._untagged_since = {id_: self._untagged_since.get(id_, now) for id_ in untagged}
+        reconciled_at = self._world.region.store.last_run_ms / 1000 - EPOCH_SECONDS
+        if any(since < reconciled_at for since in self._untagged_since.values()):
+            self._world.verdicts.evaluated.add(Check.UNTAGGED_MEMBER_STAYS)
+
+    # The nodes.
+
+    def on_report_sent(self, node: Node, report: NodeReport) -> None:
+        key = (report.instance_id, report.incarnation, report.seq)
+        self.sent.setdefault(key, (report, self._loop.now))
+        if self._healthy_seconds[node] >= Limit.HEALTHY_NODE.seconds and node.host.is_running:
+            states = {entry.state for entry in report.resources.values()}
+            self._require(Check.REPORT_IS_TRUE, states == {"started"}, f"{node.name}: {states}")
+
+    def on_report_forged(self) -> None:
+        self._world.verdicts.evaluated.add(Check.REPORT_IS_FOR_OWN_CLUSTER)
+
+    def on_cluster_change(self, node: Node, change: Change) -> None:
+        if isinstance(change, (BeginMove, ClearObstacles)):
+            # The arbiter's failback request has the ID of the request that it undoes.
+            is_failback = change.request_id.removesuffix("-back") != change.request_id
+            is_requested = is_failback or self._request_targets.get(change.request_id) is node
+            self._require(Check.AGENT_MOVES_ONLY_ON_REQUEST, is_requested, f"{node.name}: {change}")
+
+    def on_instance_stopped(self, node: Node) -> None:
+        self._stopped_at[node] = self._loop.now
+
+    # The table.
+
+    def on_table_replaced(self) -> None:
+        self._stored.clear()
+        self.stored_requests.clear()
+        self.open_outages.clear()
+
+    def on_report_stored(self, table: ObservedStore, report: NodeReport) -> None:
+        owner = self._world.region.ec2.instances[report.instance_id].cluster_id
+        if owner != report.cluster_id:
+            details = f"{report.instance_id} of {owner} has reported for {report.cluster_id}"
+            self._require(Check.REPORT_IS_FOR_OWN_CLUSTER, False, details)
+        elif table is self._world.region.store:
+            _, sent_at = self.sent[report.instance_id, report.incarnation, report.seq]
+            self._stored[report.instance_id] = StoredReport(report, sent_at, self._loop.now)
+            if report.instance_id in self._world.clone_ids and report.pending_claims:
+                self._world.verdicts.evaluated.add(Check.GRANT_GOES_TO_MEMBER)
+
+    def on_commit(self, table: ObservedStore, before: ClusterState, after: ClusterState) -> None:
+        for address in after.addresses.values():
+            if address.holder:
+                interface_id = self._world.region.ec2.instances[address.holder].node.interface_id
+                self._granted.add((address.allocation_id, address.term, interface_id))
+        if table is not self._world.region.store:
+            return
+        self.stored_requests.update(a.request.id for a in after.addresses.values() if a.request)
+        for instance_id in before.membership.members:
+            if instance_id in before.nodes and instance_id not in after.nodes:
+                self._check_removal(instance_id)
+        for resource in sorted(before.addresses.keys() & after.addresses.keys()):
+            old, new = before.addresses[resource], after.addresses[resource]
+            is_same_grant = new.term == old.term and new.holder in (old.holder, None)
+            details = f"{resource} went from term {old.term} to {new.term}"
+            self._require(Check.TERMS_INCREASE, is_same_grant or new.term > old.term, details)
+            if new.term > old.term and new.holder:
+                self.grants[new.rule] += 1
+                self._check_evidence(new)
+                if old.holder not in (None, new.holder):
+                    self.moves[resource] += 1
+                    self._check_takeover(before, old, new)
+
+    def _check_removal(self, instance_id: str) -> None:
+        """Allow the removal of a member only if it is tagged for another cluster and is silent."""
+        if node := self._world.find_node(instance_id):
+            is_retagged = self._loop.now - self._retagged_at[node] < RECONCILER_INTERVAL_SECONDS
+            was_silent = self._loop.now - self._silent_at[node] < Limit.HEALTHY_NODE.seconds
+            was_unheard = self._was_recent(Scope.OUTAGE) or self._was_recent(Scope.UNRELIABLE)
+            is_allowed = is_retagged and (was_silent or was_unheard)
+            self._require(Check.UNTAGGED_MEMBER_STAYS, is_allowed, f"{node.name} was removed")
+
+    def _is_fresh(self, stored: StoredReport) -> bool:
+        # The interval is capped, so that an agent cannot loosen the check.
+        interval = min(stored.report.next_report_within_ms / 1000, Limit.HEARTBEAT.seconds)
+        lifetime = 2 * interval + Limit.CLAIM_MARGIN.seconds + self._clock_error
+        # The commit can be slow, so the age counts when the invocation read the state.
+        invocation = get_invocation()
+        decided_at = invocation.snapshot_at if invocation else self._loop.now
+        delay = stored.stored_at - stored.sent_at - TIMESTAMP_SECONDS - self._clock_error
+        is_punctual = delay <= Limit.LATE_REPORT.seconds or self._was_recent(Scope.UNRELIABLE)
+        return decided_at - stored.stored_at <= lifetime and is_punctual
+
+    @property
+    def _clock_error(self) -> float:
+        """The most by which the clocks of two invocations differ, plus a DynamoDB call."""
+        return 2 * self._world.plan.max_clock_error_seconds + 0.05
+
+    def _check_evidence(self, new: Address) -> None:
+        world, resource = self._world, new.resource
+        grant = f"{new.rule} granted {resource} to {new.holder}"
+        own = self._stored.get(new.holder or "")
+        if new.holder in world.clone_ids:
+            self._require(Check.GRANT_GOES_TO_MEMBER, False, grant)
+        if own and own.is_claim(resource) and self._is_fresh(own):
+            world.verdicts.evaluated.add(Check.GRANT_HAS_CLAIM)
+            return
+        witnesses = [
+            stored
+            for instance_id, stored in self._stored.items()
+            if own and instance_id != new.holder and instance_id not in world.clone_ids
+            if stored.shows_on(resource, own.report.node_name) and self._is_fresh(stored)
+        ]
+        self._require(Check.GRANT_HAS_CLAIM, witnesses, f"{grant} without a claim or a witness")
+        if own and witnesses and own.report.resources[resource].state in ("stopped", "failed"):
+            lead = max(each.sent_at for each in witnesses) - own.sent_at
+            details = f"{grant}, which reported a stop {-lead:.1f} s after the witness's report"
+            self._require(Check.WITNESS_IS_CURRENT, lead > 0, details)
+
+    def _check_takeover(self, before: ClusterState, old: Address, new: Address) -> None:
+        """Check a grant that takes an IP from one node and gives it to another."""
+        holder, stored = self._world.find_node(old.holder), self._stored.get(old.holder or "")
+        if not holder or not stored or self._may_overrule(before, stored, old, new):
+            return
+        takeover = f"{new.rule} took {new.resource} from {holder.name}"
+        was_stopped = self._loop.now - self._stopped_at[holder] < STOP_EVENT_SECONDS
+        if stored.is_claim(old.resource) and not was_stopped:
+            silence = self._loop.now - stored.stored_at + self._clock_error
+            # A report's time is taken before the write, which can be slow.
+            is_reliable = not self._was_recent(Scope.UNRELIABLE)
+            if is_reliable and stored.stored_at - stored.sent_at <= Limit.LATE_REPORT.seconds:
+                has_timed_out = silence >= Limit.RESPONSE.seconds
+                details = f"{takeover}, which claimed it {silence:.1f} s ago"
+                self._require(Check.REPORTING_HOLDER_KEEPS_IP, has_timed_out, details)
+        if self._is_healthy(holder) and holder.host.is_running:
+            self._require(self._choose_holder_check(), False, f"{takeover}, which is healthy")
+
+    def _may_overrule(
+        self, before: ClusterState, holder: StoredReport, old: Address, new: Address
+    ) -> bool:
+        """Return True if the new holder wins even against a holder that claims the IP."""
+        target, stored = self._world.find_node(new.holder), self._stored.get(new.holder or "")
+        addresses = before.addresses.values()
+        if any(each.request and each.request.target == new.holder for each in addresses):
+            return True
+        if target is None or stored is None:
+            return False
+        has_sole_quorum = stored.report.pacemaker.quorate and not holder.report.pacemaker.quorate
+        has_fenced = stored.report.fencing.get(holder.report.node_name) == "down"
+        has_rest_of_group = any(each.holder == new.holder for each in addresses)
+        has_ip = old.ip in (stored.report.public_ips or ())
+        is_holder_fenced = has_fenced and target.name in holder.report.fencing
+        return has_sole_quorum or is_holder_fenced or has_rest_of_group or has_ip
+
+    def on_move_confirmed(self, address: Address) -> None:
+        world = self._world
+        interface_id = world.region.ec2.instances[address.holder or ""].node.interface_id
+        location = world.region.ec2.locate(address.allocation_id)
+        left_at = self._visited_at.get((address.allocation_id, interface_id), NEVER)
+        # EC2 can describe an old location, and an invocation can stall before it confirms.
+        was_there = (
+            self._loop.now - left_at < MAX_DESCRIBE_LAG_SECONDS + Limit.MOVE_DEADLINE.seconds
+        )
+        is_there = location is not None and location.interface_id == interface_id
+        if not self._was_recent(Scope.UNRELIABLE):
+            details = f"{address.resource} has not reached {address.holder}"
+            self._require(Check.CONFIRMED_MOVE_HAPPENED, is_there or was_there, details)
+
+    # EC2.
+
+    def on_ec2_call(self, kind: str, subject: str) -> None:
+        self._check_rate(kind, subject, CALLS_PER_MINUTE[kind])
+
+    def _check_rate(self, kind: str, subject: str, limit: int) -> None:
+        key = (kind, subject, self._loop.now // 60)
+        self._rates[key] += 1
+        self._require(Check.CALL_RATE, self._rates[key] <= limit, f"too many of {kind} {subject}")
+
+    def on_associate_call(self, invocation: Invocation, allocation_id: str) -> None:
+        self.on_ec2_call("associate", allocation_id)
+        age = self._loop.now - invocation.snapshot_at
+        limit = Limit.MOVE_DEADLINE.seconds - Limit.EC2_CALL.seconds + self._clock_error
+        details = f"EC2 was called {age:.1f} s after the state was read"
+        self._require(Check.CALL_MEETS_DEADLINE, age <= limit, details)
+
+    def on_association_changed(self, change: AssociationChange) -> None:
+        world, now = self._world, self._loop.now
+        for association in filter(None, (change.before, change.after)):
+            self._visited_at[change.allocation_id, association.interface_id] = now
+        if change.term == MANUAL_CHANGE_TERM:
+            return
+        if change.after:
+            grant = (change.allocation_id, change.term, change.after.interface_id)
+            self._require(Check.CALL_HAS_GRANT, grant in self._granted, f"no grant for {grant}")
+        source = change.before and world.find_node(change.before.interface_id)
+        target = change.after and world.find_node(change.after.interface_id)
+        # The arbiter cannot withdraw a call that EC2 applies long after the client's timeout.
+        is_punctual = now - change.requested_at <= Limit.EC2_CALL.seconds
+        if source and source is not target and is_punctual and self._is_healthy(source):
+            idle_seconds = now - self._active_at[target] if target else math.inf
+            details = f"the IP went from {source.name} to {target and target.name}, which is idle"
+            is_active = idle_seconds < Limit.HEALTHY_NODE.seconds
+            self._require(Check.CALL_SPARES_SERVING_NODE, is_active, details)
+
+    # Operators.
+
+    def on_request(self, request_id: str, target: Node) -> None:
+        self._request_targets[request_id] = target
+
+    def on_response(self, request_id: str, outcome: str) -> None:
+        if outcome != "unknown":
+            is_true = (request_id in self.stored_requests) == (outcome != "refused")
+            self._require(Check.RESPONSE_IS_TRUE, is_true, f"{request_id} returned {outcome}")
+
+    def on_notification(self, notification: Notification) -> None:
+        detail, kind = notification.detail, notification.detail_type
+        if "message" in detail:
+            self._world.log(f"notification: {detail['message']} {detail.get('details')}")
+        subject = detail.get("key") or detail.get("resource", "")
+        self._check_rate(kind, subject, NOTIFICATIONS_PER_MINUTE)
+        if detail.get("kind") != "down":
+            return
+        if kind == PROBLEM_RESOLVED:
+            self.open_outages.discard(subject)
+        elif kind == PROBLEM_OPENED:
+            self.open_outages.add(subject)
+            self.down_opened_at = self._loop.now
+            # After a failed write, an alert is delivered again, possibly after the outage.
+            age = self._loop.now + EPOCH_SECONDS - detail["at_ms"] / 1000
+            is_new = age < Limit.HEARTBEAT.seconds
+            if is_new and not detail.get("is_unconfirmed") and self._is_arbiter_informed():
+                node = self._world.find_serving_node()
+                is_lasting = self._served_seconds > Limit.DOWN_RESOLUTION.seconds
+                is_false = node and is_lasting and self._is_healthy(node)
+                self._require(Check.NO_FALSE_DOWN, not is_false, detail["message"])

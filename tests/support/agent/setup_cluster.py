@@ -1,0 +1,229 @@
+"""A fake cluster of two nodes for the tests of `eip-agent setup`.
+
+The CIB is a file, on which Pacemaker's real tools and its real scheduler run. Only the commands
+that need Pacemaker's daemons, a resource agent or systemd are fakes.
+"""
+
+from __future__ import annotations
+
+import re
+import xml.etree.ElementTree as ET
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+import pytest
+from eip_agent import status
+from eip_agent.cluster import ClusterError
+from eip_agent.config import Settings
+from eip_agent.pacemaker import commands
+from eip_agent.pacemaker.commands import run as run_real_command
+from eip_agent.pacemaker.setup import command as setup
+
+IP = "203.0.113.10"
+NODES = ("n1", "n2")
+_CIB = """<cib crm_feature_set="3.15.0" validate-with="pacemaker-3.7" epoch="1" num_updates="0"
+  admin_epoch="0" have-quorum="1" dc-uuid="1"><configuration>
+  <crm_config><cluster_property_set id="cib-bootstrap-options">{properties}</cluster_property_set>
+  </crm_config>
+  <nodes><node id="1" uname="n1"/><node id="2" uname="n2"/></nodes>
+  <resources>{resources}</resources><constraints>{constraints}</constraints>
+  <rsc_defaults>{defaults}</rsc_defaults>
+</configuration><status>{status}</status></cib>"""
+_NODE_STATE = """<node_state id="{0}" uname="n{0}" in_ccm="true" crmd="online" join="member"
+  expected="member"><transient_attributes id="{0}">{1}</transient_attributes></node_state>"""
+
+
+def build_pairs(set_id: str, values: Mapping[str, str]) -> str:
+    return "".join(
+        f'<nvpair id="{set_id}-{name}" name="{name}" value="{value}"/>'
+        for name, value in values.items()
+    )
+
+
+def build_set(tag: str, set_id: str, values: Mapping[str, str]) -> str:
+    return f'<{tag} id="{set_id}">{build_pairs(set_id, values)}</{tag}>'
+
+
+def build_primitive(name: str, agent: str, children: str = "", **parameters: str) -> str:
+    provider, agent_type = agent.split(":")
+    section = build_set("instance_attributes", f"{name}-params", parameters) if parameters else ""
+    return (
+        f'<primitive id="{name}" class="ocf" provider="{provider}" type="{agent_type}">'
+        f"{section}{children}</primitive>"
+    )
+
+
+class FakeCluster:
+    """The cluster, and the node on which setup runs.
+
+    Attributes:
+        node: The node on which commands run.
+        ips: The floating IPs that the agents know, by followed resource.
+        enabled_agents: The nodes on which eip-agent is enabled and running.
+        dummy_files: The (resource, node) pairs for which setup has created a Dummy's state file.
+        broken_agents: The types of the resource agents that do not find their IP.
+        actions: What the scheduler has done to any resource, such as "Stop web".
+        changes: The commands that have changed something.
+        interrupt_after: The number of `changes` after which the operator presses Ctrl+C.
+    """
+
+    def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.path = folder / "cib.xml"
+        self.node = "n1"
+        self.resources: tuple[str, ...] = ("eip",)
+        self.ips = {"eip": IP}
+        self.enabled_agents = set(NODES)
+        self.dummy_files: set[tuple[str, str]] = set()
+        self.broken_agents: set[str] = set()
+        self.actions: list[str] = []
+        self.changes: list[tuple[str, ...]] = []
+        self.interrupt_after: int | None = None
+        self._ip_nodes: dict[str, str] = {}
+        self._settled_cib = ""
+        monkeypatch.setenv("CIB_file", str(self.path))
+        monkeypatch.setattr(commands, "run", self._run)
+        monkeypatch.setattr(status, "read_status", self._read_status)
+        monkeypatch.setattr(setup, "LOCK_PATH", str(folder / "lock"))
+        monkeypatch.setattr(setup, "READY_TIMEOUT_SECONDS", 0)
+
+    def start(
+        self,
+        resources: str,
+        constraints: str = "",
+        properties: Mapping[str, str] | None = None,
+        defaults: Mapping[str, str] | None = None,
+    ) -> None:
+        """Write the CIB, and let the scheduler start the resources. It prefers n1."""
+        options = {"dc-version": "2.1.5-a3f44794f94", "stonith-enabled": "false"}
+        states = ""
+        for number in (1, 2):
+            values = {"eip-arbiter-instance": f"i-{number:017}@0", "master-db": str(10 - number)}
+            attributes = build_set("instance_attributes", f"status-{number}", values)
+            states += _NODE_STATE.format(number, attributes)
+        meta = {"resource-stickiness": "100", **(defaults or {})}
+        self.path.write_text(
+            _CIB.format(
+                properties=build_pairs("option", {**options, **(properties or {})}),
+                resources=resources,
+                constraints=constraints,
+                defaults=build_set("meta_attributes", "defaults", meta),
+                status=states,
+            )
+        )
+        started = re.findall(r"\* Start +(\S+) +\( *(n\d) *\)", self._simulate())
+        self._ip_nodes = dict(started)
+
+    def run_setup(self, **options: bool) -> int:
+        """Run `eip-agent setup --yes`, let Pacemaker react, and return the exit status."""
+        settings = Settings(cluster_id="web", resources=self.resources)
+        exit_status = setup.run_setup(settings, setup.Options(**{"yes": True, **options}))
+        self.settle()
+        return exit_status
+
+    def settle(self) -> None:
+        """Probe the resources that have no history, and run the scheduler's actions."""
+        if self.path.read_text() == self._settled_cib:
+            return
+        output = self._simulate()
+        summary = output.partition("Transition Summary")[2].partition("\n\n")[0]
+        self.actions += [" ".join(each) for each in re.findall(r"\* (\w+) +(\S+)", summary)]
+        # A simulated probe never finds its resource, so correct the result.
+        for name, node in re.findall(r"action: (\S+) +monitor on (n\d)", output):
+            if self._is_found(self.read().findall(f".//primitive[@id='{name}']")[0], node):
+                path = f"status/*[@uname='{node}']//lrm_rsc_op[@id='{name}_last_0']"
+                self.edit(path, **{"rc-code": "0"})
+        self._settled_cib = self.path.read_text()
+
+    def read(self) -> ET.Element:
+        return ET.parse(self.path).getroot()  # noqa: S314 - the test's own file
+
+    def edit(self, xpath: str, **attributes: str) -> None:
+        """Set attributes of the first matching element."""
+        cib = self.read()
+        cib.findall(xpath)[0].attrib.update(attributes)
+        self.path.write_bytes(ET.tostring(cib))
+
+    def get_values(self, xpath: str) -> dict[str, str]:
+        """Return the name-value pairs in the matching sets. The first value of a name wins."""
+        pairs = reversed(self.read().findall(f".//{xpath}/nvpair"))
+        return {pair.attrib["name"]: pair.attrib["value"] for pair in pairs}
+
+    def get_type(self, name: str) -> str:
+        return self.read().findall(f".//primitive[@id='{name}']")[0].attrib["type"]
+
+    def describe_configuration(self) -> list[str]:
+        """Return a line for each element of the configuration, in the document's order."""
+        return list(_describe(self.read().findall("configuration")[0]))
+
+    def _simulate(self) -> str:
+        # `cibadmin` validates every change. Validating every simulated action too would be slow.
+        self.edit(".", **{"validate-with": "none"})
+        files = f"--xml-file={self.path}", f"--save-output={self.path}"
+        output = run_real_command("crm_simulate", "--simulate", *files, timeout_seconds=60)
+        self.edit(".", **{"validate-with": "pacemaker-3.7"})
+        self._settled_cib = self.path.read_text()
+        return output
+
+    def _is_found(self, primitive: ET.Element, node: str) -> bool:
+        name, agent = primitive.attrib["id"], primitive.get("type")
+        if agent in self.broken_agents:
+            return False
+        if agent == "Dummy":
+            return (name, node) in self.dummy_files
+        return self._ip_nodes.get(name) == node
+
+    def _read_status(self, _: Settings) -> dict[str, Any]:
+        if self.node not in self.enabled_agents:
+            raise status.StatusError("The agent is not running.")
+        return {"resources": {name: {"ip": self.ips.get(name)} for name in self.resources}}
+
+    def _run(self, *command: str, **options: Any) -> str:
+        copy = (options.get("environment") or {}).get("CIB_file")
+        match command:
+            case ("crm_node", "--name"):
+                return self.node
+            case ("systemctl", "is-enabled" | "is-active", "eip-agent"):
+                if self.node not in self.enabled_agents:
+                    raise ClusterError("systemctl: exit status 1")
+            case ("crm_resource", "--wait", _):
+                self.settle()
+            case ("crm_resource", "--force-check", "--resource", name):
+                cib = ET.parse(copy or self.path)  # noqa: S314 - the test's own file
+                if not self._is_found(cib.findall(f".//primitive[@id='{name}']")[0], self.node):
+                    raise ClusterError("crm_resource: exit status 7")
+            case _ if copy or command[0] == "crm_mon" or "--query" in command:
+                return run_real_command(*command, **{**options, "timeout_seconds": 60})
+            case _:
+                self._change(command)
+                self.changes.append(command)
+                if len(self.changes) == self.interrupt_after:
+                    raise KeyboardInterrupt
+        return ""
+
+    def _change(self, command: tuple[str, ...]) -> None:
+        match command:
+            case ("systemctl", "disable", "--now", "eip-agent"):
+                self.enabled_agents.discard(self.node)
+            case ("crm_resource", "--force-start", "--resource", name):
+                assert self.get_type(name) == "Dummy"
+                self.dummy_files.add((name, self.node))
+            case ("crm_resource", "--force-stop", "--resource", name):
+                assert self.get_type(name) == "Dummy"
+                self.dummy_files.discard((name, self.node))
+            case ("crm_resource", "--refresh", "--force", "--resource", name):
+                # Between a refresh and its probe, the scheduler considers the resource stopped.
+                assert self.get_values("cluster_property_set")["maintenance-mode"] == "true"
+                cib = self.read()
+                for parent in cib.iter("lrm_resources"):
+                    parent[:] = [history for history in parent if history.get("id") != name]
+                self.path.write_bytes(ET.tostring(cib))
+            case _:
+                assert command[0] == "cibadmin"
+                run_real_command(*command, timeout_seconds=60)
+
+
+def _describe(element: ET.Element, indent: str = "") -> Iterator[str]:
+    yield f"{indent}{element.tag} {sorted(element.items())}"
+    for child in element:
+        yield from _describe(child, f"{indent}  ")

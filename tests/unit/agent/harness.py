@@ -1,0 +1,302 @@
+"""Runs the daemon's real tasks in one thread, with fake clients and a virtual clock."""
+
+from __future__ import annotations
+
+import json
+import threading
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+import jsonschema
+from eip_agent import schedule
+from eip_agent.aws.http import AwsError
+from eip_agent.aws.imds import Identity
+from eip_agent.cluster import (
+    BeginMove,
+    Change,
+    Cluster,
+    ClusterError,
+    EndMove,
+    Move,
+    PublishInstanceId,
+    Service,
+    SetPreference,
+)
+from eip_agent.config import Settings
+from eip_agent.report import has_changed
+from eip_agent.snapshot import Snapshot, Task
+from eip_agent.tasks import Agent, Store
+from eip_contract.report import NodeReport, ResourceState, parse_report
+from eip_contract.service import ServiceInstance
+from eip_contract.state import SETTLED, AddressStatus, ClusterStatus, NodeStatus
+
+from tests import ROOT
+
+N1, N2, N3 = "i-00000001", "i-00000002", "i-00000003"
+IP = "192.0.2.1"
+AWS_TASKS = (Task.DYNAMODB, Task.EVENTBRIDGE, Task.FUNCTION_URL)
+_SCHEMA = jsonschema.Draft202012Validator(
+    json.loads((ROOT / "events/node-report.schema.json").read_text())
+)
+_MAX_STEPS_AT_ONE_TIME = 50
+_TICK_SECONDS = 2**-20
+"""On a real clock, an event is always later than the last poll."""
+
+
+class Node:
+    """The agent on n1, and the fakes of everything around it.
+
+    A test changes the fakes' state, lets time pass with `run`, and checks what the agent has done.
+    Each report must be valid, no task may have an unexpected error, and no schedule may spin.
+
+    Attributes:
+        now: The virtual time in seconds.
+        cluster: What a poll returns. The agent's changes appear there, but move no resource.
+        status: The arbiter's state. The fake arbiter stores reports, but makes no decisions.
+        is_dc_idle: The DC's response.
+        prediction: The scheduler's response.
+        unreachable: The members whose links are down.
+        ips: The public IPs in instance metadata.
+        errors: The error that each task's calls raise. The key "apply" stands for changes.
+        delays: How many seconds each task's calls take. Other tasks run in the meantime.
+        is_arbiter_down: Whether reports are accepted, but never stored.
+        is_churning: Whether the cluster's revision changes all the time.
+        reports: The reports that the agent has built.
+        changes: The changes that the agent has attempted.
+        calls: When each task has called its client. The keys "close" and "refresh" stand for the
+            closing of connections and the renewal of credentials.
+    """
+
+    def __init__(self, active: str = "n2", *, fencing: bool = True, **settings: Any) -> None:
+        """Start an agent in a healthy cluster, in which `active` has the service and the IP."""
+        self.now = 1000.0
+        self.settings = Settings(
+            **{"cluster_id": "web", "node_name": "n1", "function_url": "https://a", **settings}
+        )
+        self.cluster = Cluster(
+            "n1",
+            "online",
+            name="web",
+            dc="n2",
+            quorate=True,
+            members={"n1": 1, "n2": 2, "n3": 3},
+            available=frozenset({"n1", "n2", "n3"}),
+            has_fencing=fencing,
+            instance_ids=frozenset({N1, N2, N3}),
+            services=dict.fromkeys(self.settings.resources, Service(("eip", "app"), "eip")),
+            is_fragile=False,
+        )
+        address = AddressStatus("eip", IP, N1 if active == "n1" else N2, 1, SETTLED, None, None, 0)
+        self.status = ClusterStatus(1, {"eip": address}, {N2: NodeStatus("n2", (1, 1))})
+        self.is_dc_idle = self.prediction = True
+        self.is_arbiter_down = self.is_churning = False
+        self.unreachable: frozenset[str] = frozenset()
+        self.ips: tuple[str, ...] = (IP,) if active == "n1" else ()
+        self.errors: dict[Task | str, Exception] = {}
+        self.delays: dict[Task, float] = {}
+        self.reports: list[NodeReport] = []
+        self.changes: list[Change] = []
+        self.calls: dict[Task | str, list[float]] = defaultdict(list)
+        self._running: set[object] = set()
+        self._has_event = False
+        self.place(**{active: "started"})
+        self.restart()
+
+    def restart(self) -> None:
+        """Replace the agent with a new one, which knows nothing yet."""
+        identity = Identity(N1, "eu-central-1", "eu-central-1a", "123456789012", "aws")
+        snapshot = Snapshot(self.settings, identity, int(self.now), Cluster("n1"))
+        fake: Any = self
+        self.agent = Agent(Store(snapshot, threading.Condition(), self), fake, fake, fake, fake)
+
+    def run(self, seconds: float) -> Node:
+        """Let time pass, and run each task whenever it is due."""
+        self.now += _TICK_SECONDS
+        end, steps = self.now + seconds, 0
+        schedules = [(None, schedule.schedule_report), *self.agent.list_schedules().items()]
+        self.agent.watch_cluster()
+        while True:
+            due = {t: get(self.snapshot) for t, get in schedules if t not in self._running}
+            task = min(due, key=due.__getitem__)
+            if due[task] > end:
+                break
+            steps = steps + 1 if due[task] <= self.now else 0
+            assert steps < _MAX_STEPS_AT_ONE_TIME, f"the schedule of {task} spins"
+            self.now = max(self.now, due[task])
+            self._running.add(task)
+            (partial(self.agent.run, task) if task else self._report)()
+            self._running.remove(task)
+            if task is Task.CLUSTER:
+                self.agent.watch_cluster()
+        self.now = max(self.now, end)
+        for task, error in self.snapshot.errors.items():
+            assert task in self.errors or "Traceback" not in error, error
+        return self
+
+    def _report(self) -> None:
+        is_news = has_changed(self.snapshot)
+        self.agent.report()
+        assert self.snapshot.outgoing
+        detail = json.loads(json.dumps(self.snapshot.outgoing.report.to_detail()))
+        if is_news:  # The validator is slow.
+            errors = [f"{each.json_path}: {each.message}" for each in _SCHEMA.iter_errors(detail)]
+            assert not errors, errors
+        self.reports.append(parse_report(detail))
+
+    @property
+    def snapshot(self) -> Snapshot:
+        return self.agent.store.snapshot
+
+    @property
+    def report(self) -> NodeReport:
+        """The newest report, as the arbiter parses it."""
+        return self.reports[-1]
+
+    @property
+    def resource(self) -> ResourceState:
+        """The newest report's entry for `eip`."""
+        return self.report.resources["eip"]
+
+    def set_cluster(self, **fields: Any) -> None:
+        """Change the cluster, which announces an event."""
+        self.cluster = replace(self.cluster, revision=f"{self.cluster.revision}.", **fields)
+        self._has_event = True
+
+    def set_service(self, **fields: Any) -> None:
+        """Change the service of each followed resource."""
+        services = self.cluster.services
+        self.set_cluster(services={name: replace(s, **fields) for name, s in services.items()})
+
+    def place(self, app: str = "", **states: str) -> None:
+        """Set the followed resource's state by node. `app` is the state of the service's rest."""
+        instances = {
+            node: ServiceInstance(node, app or state, "app" if app else "eip")
+            if app or state != "started"
+            else ServiceInstance(node)
+            for node, state in states.items()
+        }
+        self.set_service(resource_states=states, instances=instances)
+
+    def set_moves(self, *moves: Move) -> None:
+        """Replace the bans."""
+        self.set_cluster(moves=moves)
+        self.set_service(moves=moves)
+
+    def lose(self, peer: str = "n2") -> None:
+        """Let a peer drop out of the membership."""
+        members = {name: id_ for name, id_ in self.cluster.members.items() if name != peer}
+        self.set_cluster(
+            dc="n1",
+            members=members,
+            available=frozenset(members),
+            lost=frozenset({peer}),
+            instance_ids=frozenset(f"i-{id_:08}" for id_ in members.values()),
+        )
+
+    def set_address(self, **fields: Any) -> None:
+        """Change the arbiter's state of the IP that follows `eip`."""
+        addresses = {
+            **self.status.addresses,
+            "eip": replace(self.status.addresses["eip"], **fields),
+        }
+        self.status = replace(self.status, version=self.status.version + 1, addresses=addresses)
+
+    def request(self, target: str | None = N1, *, force: bool = False) -> None:
+        """Create the failover request `r1`, or end it if `target` is None."""
+        self.set_address(request_id=target and "r1", request_target=target, request_force=force)
+
+    def fail_aws(self) -> None:
+        """Make every call to the arbiter fail."""
+        self.errors.update(dict.fromkeys(AWS_TASKS, AwsError("timeout", "no response")))
+
+    def _call(self, task: Task) -> None:
+        self.calls[task].append(self.now)
+        if task in self.delays:
+            self.run(self.delays[task])
+        if task in self.errors:
+            raise self.errors[task]
+
+    # The fake clock.
+
+    def monotonic(self) -> float:
+        return self.now
+
+    def time(self) -> float:
+        return 1_800_000_000 + self.now
+
+    # The fake cluster manager.
+
+    def read_cluster(self, _previous: Cluster, _resources: Sequence[str], /) -> Cluster:
+        self._call(Task.CLUSTER)
+        return replace(self.cluster, revision=str(self.now)) if self.is_churning else self.cluster
+
+    def is_idle(self, dc: str) -> bool:
+        assert dc not in self.unreachable, "the query would hang"
+        return self.is_dc_idle
+
+    def apply(self, change: Change) -> None:
+        self.changes.append(change)
+        if error := self.errors.get("apply"):
+            raise error
+        if isinstance(change, BeginMove):
+            self.set_moves(Move(change.request_id, "n1"))
+            self.set_service(preferred_node="")
+        elif isinstance(change, EndMove):
+            self.set_moves(*(m for m in self.cluster.moves if m.request_id != change.request_id))
+        elif isinstance(change, SetPreference):
+            self.set_service(preferred_node=change.node)
+        elif isinstance(change, PublishInstanceId):
+            self.set_cluster(instance_ids=self.cluster.instance_ids | {change.instance_id})
+
+    def could_run(self, resource: str, _node: str, /) -> bool:
+        self._call(Task.SCHEDULER)
+        if error := self.cluster.services[resource].error:
+            raise ClusterError(error)
+        return self.prediction
+
+    def wait_for_event(self, _timeout_seconds: float, /) -> bool:
+        has_event, self._has_event = self._has_event, False
+        return has_event
+
+    def find_unreachable(self, members: Mapping[str, int]) -> frozenset[str]:
+        self._call(Task.LINKS)
+        return self.unreachable.intersection(members)
+
+    # The fake arbiter.
+
+    def put_event(self, report: NodeReport) -> None:
+        self._call(Task.EVENTBRIDGE)
+        self._store(report)
+
+    def call_function(self, report: NodeReport) -> ClusterStatus | None:
+        self._call(Task.FUNCTION_URL)
+        if self.is_arbiter_down:
+            raise AwsError("http", "status 502")
+        return self.status if self._store(report) else None
+
+    def _store(self, report: NodeReport) -> bool:
+        number = report.incarnation, report.seq
+        if self.is_arbiter_down or number <= (self.status.node(N1).last_report or (0, 0)):
+            return False
+        nodes = {**self.status.nodes, N1: NodeStatus(report.node_name, number)}
+        self.status = replace(self.status, version=self.status.version + 1, nodes=nodes)
+        return True
+
+    def get_status(self) -> ClusterStatus:
+        self._call(Task.DYNAMODB)
+        return self.status
+
+    def close_ipv4_connections(self) -> None:
+        self.calls["close"].append(self.now)
+
+    # The fake metadata service and credential cache.
+
+    def public_ips(self) -> tuple[str, ...]:
+        self._call(Task.METADATA)
+        return self.ips
+
+    def refresh(self) -> None:
+        self.calls["refresh"].append(self.now)

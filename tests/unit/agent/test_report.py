@@ -1,0 +1,148 @@
+"""Tests the contents of reports. The harness checks each report against the parser and schema."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+from eip_agent.aws.http import AwsError
+from eip_agent.cluster import Failure, Service
+from eip_agent.snapshot import Task
+from eip_contract.service import ServiceInstance
+from eip_contract.state import NodeStatus
+
+from tests.unit.agent.harness import IP, N1, N2, N3, Node
+
+
+def test_standby_node_reports_where_the_service_runs_and_that_it_could_take_over() -> None:
+    node = Node().run(5)
+    assert (node.resource.state, node.resource.could_run) == ("stopped", True)
+    assert node.resource.service
+    assert (node.resource.service.active_on, node.resource.service.resources) == (("n2",), ())
+    assert (node.report.peers, node.report.opens_challenge) == ((N2, N3), False)
+
+
+@pytest.mark.parametrize("state", ["starting", "started"])
+def test_claim_is_pending_until_this_node_is_the_holder(state: str) -> None:
+    node = Node().run(1)
+    node.place(n1=state)
+    assert node.run(0).report.pending_claims == ("eip",)
+    node.set_address(holder=N1)
+    assert node.run(0.25).report.pending_claims == ()
+
+
+def test_resource_that_also_runs_on_the_holder_is_claimed_when_the_holder_is_unreachable() -> None:
+    node = Node().run(1)
+    node.place(n1="started", n2="started")
+    assert node.run(1).report.pending_claims == ()
+    node.unreachable = frozenset({"n2"})
+    assert node.run(0).report.pending_claims == ("eip",)
+
+
+def test_replacement_instance_claims_the_ip_from_its_namesake() -> None:
+    node = Node()
+    node.status = replace(node.status, nodes={N2: NodeStatus("n1", (1, 1))})
+    node.place(n1="started")
+    assert node.run(1).report.pending_claims == ("eip",)
+
+
+def test_peer_is_suspected_without_a_gap_from_the_loss_of_its_link() -> None:
+    node = Node().run(1)
+    node.unreachable = frozenset({"n2"})
+    node.run(3).lose()
+    node.run(0).run(2)
+    assert [(each.node_name, each.for_ms) for each in node.report.suspects] == [("n2", 5000)]
+    assert (node.report.peers, node.report.absent_peers) == ((N3, N2), (N2,))
+
+
+def test_fencing_states_are_reported_only_while_the_view_is_reliable() -> None:
+    node = Node()
+    node.set_cluster(fencing={"n2": "down"})
+    assert node.run(1).report.fencing == {"n2": "down"}
+    node.set_cluster(state="pending")
+    assert node.run(1).report.fencing == {}
+
+
+@pytest.mark.parametrize("name", ["x" * 300, "größe", "a:b", "数据库"])
+def test_report_is_valid_whatever_a_resource_is_called(name: str) -> None:
+    node = Node()
+    node.request()
+    node.set_service(
+        parts=("eip", name),
+        resource_states={"n1": "started"},
+        instances={"n1": ServiceInstance("n1", "failed", name)},
+        failures={"n1": (Failure(name, 1, is_start=True),)},
+    )
+    node.run(20)
+    assert node.report.request
+    assert (node.report.request.state, node.resource.failed_resource) == ("failed", "")
+
+
+def test_long_lists_are_truncated_but_keep_this_node_and_the_floating_ip() -> None:
+    node = Node("n1")
+    names = [f"a{number:02}" for number in range(31)]
+    node.set_cluster(
+        members=dict.fromkeys([*names, "n1"], 1),
+        lost=frozenset(name.upper() for name in names),
+        fencing={name.upper(): "down" for name in names},
+        instance_ids=frozenset({N1, *(f"i-{number:017}" for number in range(31))}),
+    )
+    node.set_service(parts=tuple(names))
+    node.place(n1="started", **dict.fromkeys(names, "started"))
+    node.ips = (*(f"10.0.0.{number}" for number in range(30)), IP)
+    assert IP in (node.run(1).report.public_ips or ())
+    assert "n1" in node.report.pacemaker.members
+
+
+def test_public_ips_are_unknown_while_the_metadata_service_fails() -> None:
+    node = Node("n1").run(1)
+    node.errors[Task.METADATA] = AwsError("timeout", "no response")
+    assert node.run(10).report.public_ips is None
+
+
+def test_missing_resource_is_reported() -> None:
+    node = Node()
+    node.set_cluster(services={"eip": Service(error="no such resource")})
+    assert (node.run(1).resource.is_missing, node.resource.could_run) == (True, None)
+
+
+def test_ips_of_one_service_share_a_group() -> None:
+    node = Node(resources=("eip", "app", "other"))
+    node.set_cluster(services={**node.cluster.services, "other": Service(("other",))})
+    groups = {name: each.group for name, each in node.run(1).report.resources.items()}
+    assert groups == {"eip": "app", "app": "app", "other": ""}
+
+
+def test_ip_that_another_resource_agent_moves_is_reported() -> None:
+    node = Node()
+    node.set_address(ip=f"{IP}/32")
+    assert node.run(1).report.externally_managed == ()
+    node.set_cluster(externally_moved_ips=frozenset({IP}))
+    assert node.run(1).report.externally_managed == ("eip",)
+
+
+def test_interruption_is_recovering_only_while_pacemaker_acts() -> None:
+    node = Node().run(1)
+    node.place()
+    node.set_cluster(is_in_transition=True)
+    service = node.run(30.5).resource.service
+    assert service
+    assert (service.interrupted_for_ms, service.is_recovering) == (30_000, True)
+    node.set_cluster(is_in_transition=False)
+    service = node.run(7).resource.service
+    assert service
+    assert not service.is_recovering
+
+
+@pytest.mark.parametrize("stored", [(1000, 7), (9999, 0)], ids=["quick restart", "clock error"])
+def test_report_numbers_overtake_the_number_that_the_arbiter_has(stored: tuple[int, int]) -> None:
+    node = Node()
+    node.status = replace(node.status, nodes={N1: NodeStatus("n1", stored)})
+    assert node.run(1).report.incarnation == stored[0] + 1
+    assert node.snapshot.is_status_current
+
+
+def test_report_numbers_overtake_a_tombstone() -> None:
+    node = Node()
+    node.status = replace(node.status, tombstones={N1: (9999, 0)})
+    assert node.run(1).report.incarnation == 10_000

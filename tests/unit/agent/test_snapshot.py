@@ -1,0 +1,171 @@
+"""Tests what the agent concludes from its polls and from the arbiter's state."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+from eip_agent.cluster import ClusterError, Failure, Mode
+from eip_agent.snapshot import Task, record_status
+from eip_contract.state import NodeStatus
+
+from tests.unit.agent.harness import N1, N2, Node
+
+DISCONNECTED = ClusterError("not connected", is_disconnected=True)
+
+
+def crash(node: Node, times: int, interval_seconds: float) -> None:
+    """Let `app` fail repeatedly on n1. Each restart takes a second."""
+    for fail_count in range(1, times + 1):
+        node.set_service(failures={"n1": (Failure("app", fail_count),)})
+        node.place(n1="started", app="starting")
+        node.run(1)
+        node.place(n1="started")
+        node.run(interval_seconds - 1)
+
+
+def get_service_state(node: Node) -> str:
+    assert node.resource.service
+    return node.resource.service.get_instance("n1", "eip").state
+
+
+@pytest.mark.parametrize("active", ["n1", "n2"])
+@pytest.mark.parametrize("error", [ClusterError("timed out"), KeyError("a defect")])
+def test_failed_poll_is_reported_as_unknown_immediately(active: str, error: Exception) -> None:
+    node = Node(active).run(30)
+    node.errors[Task.CLUSTER] = error
+    node.set_cluster()
+    node.run(0)
+    assert (node.report.pacemaker.state, node.report.pacemaker.members) == ("unknown", ())
+    assert (node.resource.state, node.resource.service) == ("unknown", None)
+    assert not node.resource.is_presumed_stopped
+    assert node.status.node(N1).last_report == (node.report.incarnation, node.report.seq)
+
+    node.errors.clear()
+    assert node.run(1).report.pacemaker.state == "online"
+
+
+def test_poll_that_hangs_stops_no_report_and_is_unknown_after_30_seconds() -> None:
+    node = Node("n1").run(30)
+    node.delays[Task.CLUSTER] = 60
+    node.set_cluster()
+    node.run(0)
+    states = [(each.pacemaker.age_ms, each.resources["eip"].state) for each in node.reports]
+    assert max(age for age, state in states if state == "started") <= 30_000
+    assert len([age for age, state in states if state == "unknown"]) > 20
+
+
+@pytest.mark.parametrize(("active", "state"), [("n1", "unknown"), ("n2", "stopped")])
+def test_only_a_stopped_resource_stays_known_without_pacemaker(active: str, state: str) -> None:
+    node = Node(active).run(1)
+    node.errors[Task.CLUSTER] = DISCONNECTED
+    assert node.run(10).resource.state == state
+
+
+def test_resource_is_not_presumed_stopped_after_pacemaker_has_run() -> None:
+    """Maintenance mode may have begun after the last poll, and it leaves the resource running."""
+    node = Node("n1")
+    node.run(1).set_cluster(state="offline")
+    assert (node.run(1).resource.state, node.resource.is_presumed_stopped) == ("unknown", False)
+
+
+def test_resource_is_presumed_stopped_if_pacemaker_has_never_run() -> None:
+    node = Node()
+    node.errors[Task.CLUSTER] = DISCONNECTED
+    assert node.run(1).resource.is_presumed_stopped
+
+
+def test_disabled_service_is_still_reported_after_pacemaker_stops() -> None:
+    node = Node()
+    node.set_service(mode=Mode.DISABLED)
+    node.run(1).set_cluster(state="offline")
+    service = node.run(1).resource.service
+    assert service
+    assert service.is_disabled
+
+
+def test_resource_stays_started_while_the_node_rejoins() -> None:
+    node = Node("n1").run(1)
+    node.set_cluster(state="pending")
+    node.place()
+    assert node.run(5).resource.state == "started"
+
+
+def test_resource_is_started_until_its_stop_has_finished() -> None:
+    node = Node("n1").run(1)
+    node.place(n1="stopping")
+    assert node.run(5).resource.state == "started"
+    node.place()
+    assert node.run(0).resource.state == "stopped"
+
+
+@pytest.mark.parametrize("app", ["stopped", "failed", "unpromoted", "starting", "stopping"])
+def test_survivor_keeps_claiming_and_reports_how_long_its_service_is_down(app: str) -> None:
+    node = Node("n2").run(1)
+    node.lose()
+    node.place(n1="started", app=app)
+    service = node.run(20).resource.service
+    assert node.report.pending_claims == ("eip",)
+    assert service
+    assert service.interrupted_for_ms >= 19_000
+
+
+@pytest.mark.parametrize("app", ["disabled", "unmanaged", "unknown"])
+def test_service_is_not_interrupted_unless_it_is_known_to_be_down(app: str) -> None:
+    node = Node("n1")
+    node.place(n1="started", app=app)
+    service = node.run(30).resource.service
+    assert service
+    assert service.interrupted_for_ms == 0
+
+
+def test_crash_loop_is_one_interruption_until_the_service_is_stable() -> None:
+    node = Node("n1").run(1)
+    crash(node, times=5, interval_seconds=10)
+    service = node.run(1).resource.service
+    assert service
+    assert (get_service_state(node), service.is_recovering) == ("failed", True)
+    assert service.interrupted_for_ms >= 20_000
+    assert get_service_state(node.run(20)) == "running"
+
+
+def test_occasional_crashes_are_no_crash_loop() -> None:
+    node = Node("n1").run(1)
+    crash(node, times=3, interval_seconds=120)
+    node.set_service(failures={"n1": (Failure("app", 4),)})
+    assert get_service_state(node.run(1)) == "running"
+
+
+def test_old_fail_count_is_no_crash_loop() -> None:
+    node = Node("n1")
+    node.set_service(failures={"n1": (Failure("app", 50),)})
+    assert get_service_state(node.run(5)) == "running"
+    assert node.resource.failed_resource == "app"
+
+
+def test_failover_ends_the_interruption_of_a_crash_loop_immediately() -> None:
+    node = Node("n1")
+    crash(node, times=4, interval_seconds=5)
+    node.place(n2="started")
+    service = node.run(0).resource.service
+    assert service
+    assert (service.interrupted_for_ms, service.is_recovering) == (0, False)
+
+
+def test_older_state_is_ignored_unless_the_table_is_new() -> None:
+    node = Node("n1").run(1)
+    node.set_address(holder=N2)
+    older = replace(node.status, version=1)
+    assert record_status(node.snapshot, older, node.now).is_holder("eip")
+    assert not record_status(node.snapshot, replace(older, table_id="b"), node.now).is_holder("eip")
+
+
+def test_report_that_arrived_late_does_not_confirm_contact_with_the_arbiter() -> None:
+    node = Node().run(1)
+    node.is_arbiter_down = True
+    node.run(15)
+    late = NodeStatus("n1", (node.report.incarnation, node.report.seq), is_late=True)
+    node.status = replace(node.status, nodes={N1: late})
+    assert not node.run(1).snapshot.is_status_current
+    node.is_arbiter_down = False
+    assert node.run(2).snapshot.is_status_current

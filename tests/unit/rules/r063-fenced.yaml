@@ -1,0 +1,58 @@
+- name: fenced-holder-keeps-reporting
+  description: >-
+    n2 has fenced n1 from the cluster's network. n1 is still powered on, reaches AWS, and fails to
+    fence n2.
+  nodes:
+    n1: {next_within: 1 s, resources: {eip: started for 60 s}, lost: {n2: 9 s},
+         challenging_for: 9 s, fencing: {n2: failed}}
+    n2: {next_within: 250 ms, resources: {eip: starting for 500 ms}, awaiting: [eip],
+         lost: {n1: 9 s}, challenging_for: 9 s, fencing: {n1: down}}
+  addresses: {eip: {holder: n1}}
+  expect: {rule: R063, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip): Pacemaker has fenced n1"
+
+- name: node-was-fenced-long-ago
+  description: >-
+    The rule uses the nodes' current states, because Pacemaker's fencing history expires.
+  extends: fenced-holder-keeps-reporting
+  changes: {nodes.n2.lost.n1: 3600 s, nodes.n2.challenging_for: 3600 s}
+  expect: {rule: R063, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip): Pacemaker has fenced n1"
+
+- name: both-nodes-have-fenced-each-other
+  description: Neither node has won, and the IP must not move back and forth.
+  extends: fenced-holder-keeps-reporting
+  changes: {nodes.n1.fencing.n2: down}
+  near_miss_of: R063
+  expect: {rule: R072, kind: update}
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+
+- name: claimant-has-not-fenced-the-holder-yet
+  description: The holder is unclean, but not fenced.
+  extends: fenced-holder-keeps-reporting
+  changes: {nodes.n2.fencing.n1: pending}
+  near_miss_of: R063
+  expect: {rule: R072, kind: update}
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+
+- name: holder-does-not-try-to-fence-the-claimant
+  description: The cluster has no fencing, so the report of n2 is false.
+  extends: fenced-holder-keeps-reporting
+  changes: {nodes.n1.fencing: {}}
+  near_miss_of: R063
+  expect: {rule: R072, kind: update}
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+
+- name: member-falsely-reports-a-fenced-holder
+  description: The holder still reaches n2, so the report of n2 is false.
+  extends: fenced-holder-keeps-reporting
+  changes: {nodes.n1.fencing: {}, nodes.n1.lost: {}}
+  expect: {rule: R072, kind: update}
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+
+- name: joining-instance-reports-a-fenced-holder
+  description: Any instance can report the name of the node that the holder is fencing.
+  extends: fenced-holder-keeps-reporting
+  changes: {confirmed: [n1], joining: [n2]}
+  expect: {rule: R072, kind: update}
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"

@@ -1,0 +1,44 @@
+- name: service-is-down-behind-the-followed-resource
+  description: >-
+    The nodes are partitioned. On n1, the followed resource is started, but the rest of its group
+    has been down for 15 s.
+  nodes:
+    n1: {next_within: 1 s, resources: {eip: started for 60 s}, lost: {n2: 30 s},
+         challenging_for: 30 s, service: failed, service_down_for: 15 s}
+    n2: {next_within: 1 s, resources: {eip: started for 25 s}, awaiting: [eip],
+         lost: {n1: 30 s}, challenging_for: 30 s, service: running, service_down_for: 0 s}
+  addresses: {eip: {holder: n1}}
+  expect: {rule: R064, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip): the service is down on n1"
+
+- name: service-may-be-restarting-on-the-holder
+  description: A restart in place does not move the IP.
+  extends: service-is-down-behind-the-followed-resource
+  changes: {nodes.n1.service_down_for: 14999 ms}
+  near_miss_of: R064
+  expect: {rule: R072, kind: update}
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+
+- name: service-is-down-in-both-partitions
+  description: A move would not help, and the same rule would move the IP back.
+  extends: service-is-down-behind-the-followed-resource
+  changes: {nodes.n2.service: stopped}
+  near_miss_of: R064
+  expect: {rule: R072, kind: update}
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+
+- name: joining-instance-reports-a-running-service
+  description: Any instance can send such a report.
+  extends: service-is-down-behind-the-followed-resource
+  changes: {confirmed: [n1], joining: [n2]}
+  expect: {rule: R072, kind: update}
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+
+- name: survivor-lacks-a-part-of-the-service
+  description: >-
+    n1 has died. A colocated resource cannot run on n2, but the rest of the service may be serving.
+  extends: service-is-down-behind-the-followed-resource
+  changes: {nodes.n1.received: 4 s ago, nodes.n2.service: stopped, nodes.n2.service_down_for: 25 s,
+            nodes.n1.service: running, nodes.n1.service_down_for: 0 s}
+  expect: {rule: R070, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (4.0 s)"
