@@ -307,7 +307,10 @@ class SafetyObserver:
         has_sole_quorum = stored.report.pacemaker.quorate and not holder.report.pacemaker.quorate
         has_fenced = stored.report.fencing.get(holder.report.node_name) == "down"
         has_rest_of_group = any(each.holder == new.holder for each in addresses)
-        has_ip = old.ip in (stored.report.public_ips or ())
+        location = self._world.region.ec2.locate(old.allocation_id)
+        has_routes = location is not None and location.interface_id == target.interface_id
+        is_overlay_ip = old.private_ip_index is None
+        has_ip = has_routes if is_overlay_ip else old.ip in (stored.report.public_ips or ())
         is_holder_fenced = has_fenced and target.name in holder.report.fencing
         return has_sole_quorum or is_holder_fenced or has_rest_of_group or has_ip
 
