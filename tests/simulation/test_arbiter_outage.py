@@ -28,6 +28,11 @@ def test_outage_during_a_partition_does_not_move_the_ip(
     assert (outcome.moves, outcome.downtime_seconds) == (0, 0)
 
 
+def test_active_node_keeps_reporting_fast_until_the_arbiter_knows_of_the_partition() -> None:
+    outcome = run_scenario(PLAN, Fault("lambda_outage", 0, 34), Fault("partition", 1, 60))
+    assert (outcome.moves, outcome.downtime_seconds) == (0, 0)
+
+
 def test_active_node_that_dies_during_an_outage_is_replaced_soon_after_it() -> None:
     outcome = run_scenario(PLAN, Fault("dynamodb_outage", 0, 20), Fault("power_loss", 2, 40))
     assert outcome.first_served_at["n2"] <= 20 + 3 + 3

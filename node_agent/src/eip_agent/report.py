@@ -160,8 +160,9 @@ def _choose_interval(snapshot: Snapshot) -> float:
         any(name in snapshot.addresses for name in snapshot.claims)
         or snapshot.is_contested
         or snapshot.request
-        # The arbiter expects fast reports from a holder that still lists the claimant as a member.
-        or any(node in cluster.members for node in lost)
+        # The arbiter expects fast reports from a holder until it has stored a report that no longer
+        # lists the claimant as a member.
+        or any(node in cluster.members or not snapshot.is_status_current for node in lost)
         or any(snapshot.get_age(Condition.LOST, node) < RECENT_SECONDS for node in lost)
         # Each report makes the arbiter resume an unfinished move.
         or any(address.phase != SETTLED for address in snapshot.addresses.values())
