@@ -234,3 +234,14 @@ def test_disabled_service_is_not_down(cluster: Cluster) -> None:
     with cluster.disable_service():
         expect_no_down_status(cluster)
         assert not cluster.list_service_nodes()
+
+
+@scenario("web", downtime_seconds=30, **ONE_MOVE)
+def test_agent_does_not_report_a_frozen_view_while_corosync_hangs(cluster: Cluster) -> None:
+    cluster.machines.node(cluster.active).kill("corosync", signal.SIGSTOP)
+    cluster.wait(
+        lambda: "not responding" in cluster.run("eip-agent status || true", cluster.active),
+        "the agent notices that Corosync hangs",
+    )
+    cluster.wait_until_served(cluster.standby)
+    cluster.power_off(cluster.active)

@@ -114,7 +114,7 @@ def test_corosync_crash_leaves_the_resource_running_while_the_peer_starts_it(
 
 
 def test_agent_detects_whether_corosync_is_running(machines: RealCluster) -> None:
-    script = "from eip_agent.pacemaker.corosync import is_corosync_stopped as check; print(check())"
+    script = "from eip_agent.pacemaker.corosync import is_stopped as check; print(check())"
 
     def run_check() -> str:
         source = {"PYTHONPATH": f"{ROOT}/node_agent/src:{ROOT}/layers/contract/src"}

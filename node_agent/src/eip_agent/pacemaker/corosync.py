@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import math
 import re
 import socket
 import struct
+import time
 from collections.abc import Mapping
 from typing import Any
 
@@ -70,6 +72,7 @@ class Links:
     def __init__(self) -> None:
         self.error = ""
         self._handle: Any = None
+        self._query_started_at = math.inf
         try:
             # With an old libffi, this import needs memory that the systemd unit denies.
             import ctypes  # noqa: PLC0415
@@ -91,6 +94,17 @@ class Links:
         """
         if self.error:
             raise ClusterError(self.error)
+        self._query_started_at = time.monotonic()
+        try:
+            return self._query(members)
+        finally:
+            self._query_started_at = math.inf
+
+    def get_blocked_seconds(self) -> float:
+        """Return how long the current query has been waiting, or 0. Any thread may call this."""
+        return max(0.0, time.monotonic() - self._query_started_at)
+
+    def _query(self, members: Mapping[str, int]) -> frozenset[str]:
         if not members or not self._connect():
             return frozenset()
         unreachable = set()

@@ -60,6 +60,9 @@ class PacemakerManager:
 
     def read_cluster(self, previous: Cluster, resources: Sequence[str]) -> Cluster:
         """Poll the cluster. Facts that rarely change are copied from the previous poll."""
+        # While Corosync hangs, Pacemaker's tools keep showing the last state.
+        if self._links.get_blocked_seconds() > commands.TIMEOUT_SECONDS:
+            raise ClusterError("Corosync is not responding")
         try:
             view = read_view()
             is_name_known = previous.state not in ("unknown", "offline")
