@@ -115,6 +115,18 @@ def test_new_node_triggers_a_lookup_of_members_that_disappeared_without_an_event
     assert cluster.world.holder() == "n3"
 
 
+def test_member_that_disappeared_without_an_event_is_not_admitted_again(
+    cluster: Cluster, local: LocalArbiter, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    inventory, n2 = local.arbiter.inventory, cluster.instance("n2")
+    instances = {id_: each for id_, each in inventory.describe_tagged_nodes().items() if id_ != n2}
+    monkeypatch.setattr(type(inventory), "describe_node", lambda _, id_: instances.get(id_))
+    local.wait(60)
+    local.arbiter.discovery.sync_nodes(cluster.snapshot, instances)
+    local.deliver(cluster.runs("n1", peers=(n2,)))  # An agent remembers its former peers.
+    assert cluster.snapshot.membership.members == (cluster.instance("n1"),)
+
+
 def test_unverified_instance_is_still_refused_after_members_lose_their_tags(
     cluster: Cluster, local: LocalArbiter
 ) -> None:

@@ -160,6 +160,11 @@ class Discovery:
         terminated = []
         with contextlib.suppress(Ec2Error):  # The reconciler repeats the lookup within a minute.
             terminated = [id_ for id_ in unconfirmed if self.inventory.describe_node(id_) is None]
+        # EC2's event was lost, so store it now. Otherwise, the peers that remember the instance
+        # would make it a member again.
+        for id_ in terminated:
+            if id_ in state.nodes and not is_fresh(state.nodes[id_], self.clock()):
+                state = self.store.record_instance_state(id_, "terminated", self.clock()) or state
         return self.save_membership(state, remove_terminated(state, terminated))
 
     def mark_addresses_in_use(
