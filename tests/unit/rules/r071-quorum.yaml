@@ -66,3 +66,18 @@
   changes: {nodes.n2.quorate: false}
   expect: {rule: R072, kind: update}
   message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+
+- name: holder-without-quorum-serves-while-the-claimant-starts
+  description: With no-quorum-policy=ignore, an early move would interrupt clients for the whole start.
+  extends: quorate-side-of-three-nodes
+  changes: {nodes.n1.service: running}
+  near_miss_of: R071
+  expect: {rule: R072, kind: update}
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+
+- name: both-partitions-run-the-whole-service
+  description: The partition with quorum wins once it can serve.
+  extends: quorate-side-of-three-nodes
+  changes: {nodes.n1.service: running, nodes.n2.service: running}
+  expect: {rule: R071, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip): only its partition has quorum, and n1 is in another partition"

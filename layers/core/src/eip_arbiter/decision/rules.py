@@ -270,6 +270,10 @@ def r071_quorate_side(context: RuleContext) -> Decision | None:
         return None
     if not context.has_sole_quorum(context.best_claimant):
         return None
+    # With `no-quorum-policy=ignore`, the holder keeps serving while the claimant is still starting.
+    is_holder_serving = context.holder and context.is_running_whole_service(context.holder)
+    if is_holder_serving and not context.is_running_whole_service(context.best_claimant):
+        return None
     reason = f"only its partition has quorum, and {_holder_name(context)} is in another partition"
     return _build_grant(context, "R071", context.best_claimant, reason)
 
