@@ -172,7 +172,9 @@ class SafetyObserver:
     def on_report_sent(self, node: Node, report: NodeReport) -> None:
         key = (report.instance_id, report.incarnation, report.seq)
         self.sent.setdefault(key, (report, self._loop.now))
-        if self._healthy_seconds[node] >= Limit.HEALTHY_NODE.seconds and node.host.is_running:
+        # The duration is only sampled, so a fault may have begun since the last sample.
+        is_healthy_now = node.is_reporting and node.host.is_running
+        if self._healthy_seconds[node] >= Limit.HEALTHY_NODE.seconds and is_healthy_now:
             states = {entry.state for entry in report.resources.values()}
             self._require(Check.REPORT_IS_TRUE, states == {"started"}, f"{node.name}: {states}")
 
