@@ -14,6 +14,7 @@ from eip_arbiter.decision.models import Phase
 from tests.simulation.checks import Check, Violation
 from tests.simulation.faults import KINDS, Effect, Fault, Scope
 from tests.simulation.model.node import Node
+from tests.simulation.model.pacemaker import Stack
 from tests.simulation.plans import Episode, Plan
 from tests.simulation.world import SAMPLE_SECONDS, World, open_world
 from tools.lab.limits import Limit
@@ -120,7 +121,9 @@ class _EpisodeRun:
             outcome.first_served_at.setdefault(serving.name, world.loop.now - self._started_at)
             return
         outcome.downtime_seconds += SAMPLE_SECONDS
-        outcome.delay_seconds += SAMPLE_SECONDS * any(node.host.is_running for node in world.nodes)
+        # A service can outlive a crash of Pacemaker, but the IP must follow Pacemaker's choice.
+        managed = (node.host for node in world.nodes if node.host.stack is Stack.UP)
+        outcome.delay_seconds += SAMPLE_SECONDS * any(host.is_running for host in managed)
         if world.observer.down_opened_at > self._started_at:
             seconds = world.observer.down_seconds
             outcome.alerted_after_seconds = min(outcome.alerted_after_seconds, seconds)
