@@ -314,7 +314,15 @@ class SafetyObserver:
         is_overlay_ip = old.private_ip_index is None
         has_ip = has_routes if is_overlay_ip else old.ip in (stored.report.public_ips or ())
         is_holder_fenced = has_fenced and target.name in holder.report.fencing
-        return has_sole_quorum or is_holder_fenced or has_rest_of_group or has_ip
+        old_service = holder.report.resources[old.resource].service
+        new_service = stored.report.resources[old.resource].service
+        serves_alone = (
+            old_service is not None
+            and old_service.interrupted_for_ms >= Limit.SERVICE_RESTART.seconds * 1000
+            and new_service is not None
+            and new_service.get_instance(target.name, old.resource).state == "running"
+        )
+        return has_sole_quorum or is_holder_fenced or has_rest_of_group or has_ip or serves_alone
 
     def on_move_confirmed(self, address: Address) -> None:
         world = self._world

@@ -30,6 +30,7 @@ class Limit(Enum):
     EC2_CALL = 7, "the timeout of one EC2 call"
 
     # Safety.
+    SERVICE_RESTART = 15, "how long a holder may lack its service while a claimant runs it"
     HEALTHY_NODE = 25, "after this long without a fault, the arbiter must know that a node serves"
 
     # Deadlines for a single fault.
