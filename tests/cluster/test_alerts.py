@@ -244,4 +244,5 @@ def test_agent_does_not_report_a_frozen_view_while_corosync_hangs(cluster: Clust
         "the agent notices that Corosync hangs",
     )
     cluster.wait_until_served(cluster.standby)
+    cluster.machines.node(cluster.active).resume_wrappers()  # A power loss waits for them to end.
     cluster.power_off(cluster.active)

@@ -42,3 +42,18 @@
             nodes.n1.service: running, nodes.n1.service_down_for: 0 s}
   expect: {rule: R070, kind: grant, to: n2}
   message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (4.0 s)"
+
+- name: fenced-node-runs-the-service
+  description: The IP must not alternate between this rule and R063.
+  extends: service-is-down-behind-the-followed-resource
+  changes: {nodes.n1.fencing: {n2: down}}
+  expect: {rule: R072, kind: update}
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+
+- name: quorate-node-whose-service-is-down-claims-the-ip-back
+  description: The IP must not alternate between this rule and R071.
+  extends: service-is-down-behind-the-followed-resource
+  changes: {nodes.n1.quorum: majority, nodes.n1.quorate: false, nodes.n1.service: running,
+            nodes.n1.service_down_for: 0 s, nodes.n2.quorum: majority, nodes.n2.service: failed}
+  expect: {rule: R072, kind: update}
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"

@@ -242,7 +242,10 @@ def r064_service_down(context: RuleContext) -> Decision | None:
     """
     if not context.has_holder_responded or not context.is_holder_service_down:
         return None
-    claimant = next(filter(context.is_running_whole_service, context.trusted_claimants), None)
+    # A node that the holder has fenced, or is fencing, would lose the IP again by R063.
+    fenced = context.holder.report.fencing if context.holder and context.holder.report else {}
+    claimants = (node for node in context.trusted_claimants if node.name not in fenced)
+    claimant = next(filter(context.is_running_whole_service, claimants), None)
     if claimant is None:
         return None
     return _build_grant(
