@@ -160,12 +160,20 @@ class Discovery:
         terminated = []
         with contextlib.suppress(Ec2Error):  # The reconciler repeats the lookup within a minute.
             terminated = [id_ for id_ in unconfirmed if self.inventory.describe_node(id_) is None]
-        # EC2's event was lost, so store it now. Otherwise, the peers that remember the instance
-        # would make it a member again.
         for id_ in terminated:
-            if id_ in state.nodes and not is_fresh(state.nodes[id_], self.clock()):
-                state = self.store.record_instance_state(id_, "terminated", self.clock()) or state
+            state = self._record_termination(state, id_)
         return self.save_membership(state, remove_terminated(state, terminated))
+
+    def _record_termination(self, state: ClusterState, instance_id: str) -> ClusterState:
+        """Store the missed termination event of an instance that EC2 no longer shows.
+
+        Otherwise, the instance would remain a problem, and the peers that remember it would make it
+        a member again. EC2 may not show a new instance yet, so a node that reports is exempt.
+        """
+        node = state.nodes.get(instance_id)
+        if node is None or is_fresh(node, self.clock()):
+            return state
+        return self.store.record_instance_state(instance_id, "terminated", self.clock()) or state
 
     def mark_addresses_in_use(
         self, state: ClusterState, tagged: tuple[Address, ...], *new_nodes: Node
@@ -263,8 +271,8 @@ class Discovery:
         loss of an Availability Zone can leave many terminated nodes, and looking up all of them
         would take too long.
 
-        A node that is terminated or unknown to EC2 is not removed here, because its missing reports
-        and the EC2 events already show that it is down.
+        A node that is terminated or unknown to EC2 is marked as terminated, and is not removed
+        here.
 
         Args:
             state: The stored cluster.
@@ -286,6 +294,8 @@ class Discovery:
             is_terminated = node.ec2_event and node.ec2_event.state == "terminated"
             if description is None and not is_terminated:
                 description = self.inventory.describe_node(node.instance_id)
+                if description is None:
+                    state = self._record_termination(state, node.instance_id)
             if description is None:
                 continue
             tagged_for, current = description
