@@ -262,6 +262,8 @@ def _find_service_problem(world: World) -> str:
     serving, state = world.find_serving_node(), world.state
     if serving is None or state is None:
         return "clients are down"
+    if world.loop.now <= world.pacemaker.fencing_ends_at:
+        return "a node is about to be fenced"
     if others := [n.name for n in world.nodes if n is not serving and n.host.is_active]:
         return f"the service also runs on {others}"
     for resource in world.plan.ips:

@@ -310,9 +310,8 @@ class SafetyObserver:
         has_fenced = stored.report.fencing.get(holder.report.node_name) == "down"
         has_rest_of_group = any(each.holder == new.holder for each in addresses)
         location = self._world.region.ec2.locate(old.allocation_id)
-        has_routes = location is not None and location.interface_id == target.interface_id
-        is_overlay_ip = old.private_ip_index is None
-        has_ip = has_routes if is_overlay_ip else old.ip in (stored.report.public_ips or ())
+        is_in_place = location is not None and location.interface_id == target.interface_id
+        has_ip = is_in_place or old.ip in (stored.report.public_ips or ())
         is_holder_fenced = has_fenced and target.name in holder.report.fencing
         old_service = holder.report.resources[old.resource].service
         new_service = stored.report.resources[old.resource].service

@@ -171,6 +171,7 @@ class Pacemaker:
         hosts: The configured nodes.
         power_off: Called when a fence device turns a host off.
         on_start: Called when a host starts the first part of the service.
+        fencing_ends_at: When the last attempt to fence a host ends.
     """
 
     def __init__(
@@ -180,6 +181,7 @@ class Pacemaker:
         self.hosts: list[Host] = []
         self.power_off: Callable[[Host], None] = lambda _host: None
         self.on_start: Callable[[Host], None] = lambda _host: None
+        self.fencing_ends_at = 0.0
         self._isolated: Counter[frozenset[str]] = Counter()
         self._link_down_at: dict[tuple[Host, Host], float] = {}
         self._membership_timer: Timer | None = None
@@ -498,7 +500,9 @@ class Pacemaker:
                 self.power_off(target)
             self.update_network()
 
-        self._run_later(host, self._rng.uniform(*FENCING_SECONDS), finish)
+        seconds = self._rng.uniform(*FENCING_SECONDS)
+        self.fencing_ends_at = max(self.fencing_ends_at, self._loop.now + seconds)
+        self._run_later(host, seconds, finish)
 
     def _run_later(self, host: Host, seconds: float, action: Callable[[], None]) -> None:
         """Finish an action of a host's Pacemaker, unless that Pacemaker ends first."""
