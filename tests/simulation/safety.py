@@ -105,8 +105,7 @@ class SafetyObserver:
         self._scope_at.update(dict.fromkeys(+world.scopes, now))
         for node in world.nodes:
             self._record_node(node)
-            is_healthy = node.is_reporting and node.host.is_running and node.host.stack is Stack.UP
-            if not is_healthy or is_repeated or world.scopes[Scope.UNRELIABLE]:
+            if not _is_healthy_now(node) or is_repeated or world.scopes[Scope.UNRELIABLE]:
                 self._healthy_seconds[node] = 0.0
             elif not is_in_outage:
                 self._healthy_seconds[node] += seconds
@@ -173,8 +172,7 @@ class SafetyObserver:
         key = (report.instance_id, report.incarnation, report.seq)
         self.sent.setdefault(key, (report, self._loop.now))
         # The duration is only sampled, so a fault may have begun since the last sample.
-        is_healthy_now = node.is_reporting and node.host.is_running
-        if self._healthy_seconds[node] >= Limit.HEALTHY_NODE.seconds and is_healthy_now:
+        if self._healthy_seconds[node] >= Limit.HEALTHY_NODE.seconds and _is_healthy_now(node):
             states = {entry.state for entry in report.resources.values()}
             self._require(Check.REPORT_IS_TRUE, states == {"started"}, f"{node.name}: {states}")
 
@@ -404,3 +402,7 @@ class SafetyObserver:
                 is_lasting = self._served_seconds > Limit.DOWN_RESOLUTION.seconds
                 is_false = node and is_lasting and self._is_healthy(node)
                 self._require(Check.NO_FALSE_DOWN, not is_false, detail["message"])
+
+
+def _is_healthy_now(node: Node) -> bool:
+    return node.is_reporting and node.host.is_running and node.host.stack is Stack.UP
