@@ -119,7 +119,8 @@ def test_member_that_disappeared_without_an_event_is_not_admitted_again(
     cluster: Cluster, local: LocalArbiter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     inventory, n2 = local.arbiter.inventory, cluster.instance("n2")
-    instances = {id_: each for id_, each in inventory.describe_tagged_nodes().items() if id_ != n2}
+    others = map(cluster.instance, ("n1", "n3"))
+    instances = {id_: found for id_ in others if (found := inventory.describe_node(id_))}
     monkeypatch.setattr(type(inventory), "describe_node", lambda _, id_: instances.get(id_))
     local.wait(60)
     local.arbiter.discovery.sync_nodes(cluster.snapshot, instances)
