@@ -162,6 +162,11 @@ def test_ban_is_written_once_even_if_agent_restarts(cluster: Cluster) -> None:
     cluster.start_agent(cluster.standby)
     cluster.wait_until_served(cluster.standby)
     cluster.wait_until_unbanned()
+    cluster.wait(
+        lambda: "eip-arbiter-active-" in cluster.run("cibadmin --query --scope constraints"),
+        "the new active node has written its preference",
+    )
+    cluster.wait_until_idle()
     changes = ["add the ban", "prefer the new active node", "remove the ban"]
     assert cluster.pacemaker.count_configuration_changes() == len(changes)
 
