@@ -821,7 +821,7 @@ Resources:
     Properties:
       AlarmDescription: !Sub
         - >-
-          The arbitration function is failing. Floating IPs stay where they are and cannot fail over. Check
+          The arbitration function is failing. Only clusters that have the fallback can fail over. Check
           the latest ERROR log entries. A SettingsError names an invalid parameter, and a DynamoDB error means
           that the table is throttled or unreachable. To find timeouts, which indicate a slow AWS API, search
           for record.status = "timeout".

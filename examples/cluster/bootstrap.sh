@@ -26,7 +26,7 @@ fail() { log "$*" >&2; exit 1; }
 
 read_settings() {
     [ -r "$SETTINGS" ] || fail "$SETTINGS is missing. The stack's user data should have written it"
-    cluster_id= first_address= second_address= bus= table= key_secret= overlay_address=
+    cluster_id= first_address= second_address= bus= table= key_secret= overlay_address= fallback=off
     # shellcheck source=/dev/null
     . "$SETTINGS"
     for name in cluster_id first_address second_address bus table key_secret; do
@@ -123,6 +123,7 @@ table = $table
 function_url = $function_url
 node_name = $node
 resources = eip${overlay_address:+ vip}
+fallback = $fallback
 CONF
     fetch_cluster_key | write /etc/corosync/authkey 400
     mkdir -p "$PAGE"

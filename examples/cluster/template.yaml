@@ -66,9 +66,10 @@ Parameters:
     Default: "no"
     AllowedValues: ["yes", "no"]
     Description: >-
-      Whether the nodes reach EventBridge, DynamoDB and Secrets Manager through VPC endpoints. You pay for two
-      interface endpoints in each zone. Otherwise, the nodes reach EventBridge and DynamoDB over IPv6, which
-      is free and is also unaffected when the Elastic IP moves
+      Whether the nodes reach EventBridge, DynamoDB, Secrets Manager and, for the fallback, EC2 through VPC
+      endpoints. You pay for up to three interface endpoints in each zone. Otherwise, the nodes use IPv6, which
+      is free and is also unaffected when the Elastic IP moves. In a region where EC2 has no IPv6 endpoint,
+      the fallback is reliable only with VPC endpoints
   SystemsManager:
     Type: String
     Default: "no"
@@ -84,6 +85,14 @@ Parameters:
     Description: >-
       Optional overlay IP for clients in the VPC, such as 10.99.0.10. Also creates two client subnets. The EIP
       Arbiter stack needs EnableOverlayIps=true. Changing this parameter requires new nodes
+  Fallback:
+    Type: String
+    Default: auto
+    AllowedValues: [auto, "yes", "no"]
+    Description: >-
+      Whether a node may move the floating IPs itself while the arbiter is down. The default is yes without an
+      overlay IP. With one, it is no, because IAM would let the nodes change any route in the stack's route
+      tables. Changing this parameter requires new nodes
   PermissionsBoundaryArn:
     Type: String
     Default: ""
@@ -103,6 +112,10 @@ Conditions:
   HasKey: !Not [!Equals [!Ref KeyName, ""]]
   HasOverlay: !Not [!Equals [!Ref OverlayIp, ""]]
   HasEndpoints: !Equals [!Ref PrivateEndpoints, "yes"]
+  HasFallback: !Or
+    - !Equals [!Ref Fallback, "yes"]
+    - !And [!Equals [!Ref Fallback, auto], !Equals [!Ref OverlayIp, ""]]
+  HasEc2Endpoint: !And [!Condition HasEndpoints, !Condition HasFallback]
   HasSystemsManager: !Equals [!Ref SystemsManager, "yes"]
   HasPermissionsBoundary: !Not [!Equals [!Ref PermissionsBoundaryArn, ""]]
 
@@ -419,6 +432,41 @@ Resources:
               - Effect: Allow
                 Action: secretsmanager:GetSecretValue
                 Resource: !Ref ClusterKey
+        - !If
+          - HasFallback
+          # The policy and its name are the same as those of `eip-arbiter join`.
+          - PolicyName: !Sub eip-arbiter-fallback-${AWS::Region}-${ClusterId}
+            PolicyDocument:
+              Version: "2012-10-17"
+              Statement:
+                - Effect: Allow
+                  Action: [ec2:DescribeAddresses, ec2:DescribeInstances, ec2:DescribeRouteTables]
+                  Resource: "*"
+                - Effect: Allow
+                  Action: ec2:AssociateAddress
+                  Resource:
+                    - !Sub arn:${AWS::Partition}:ec2:${AWS::Region}:${AWS::AccountId}:elastic-ip/${Address.AllocationId}
+                  Condition:
+                    StringEquals: {"aws:ResourceTag/eip-arbiter:cluster": !Ref ClusterId}
+                - Effect: Allow
+                  Action: ec2:AssociateAddress
+                  Resource:
+                    - !Sub arn:${AWS::Partition}:ec2:${AWS::Region}:${AWS::AccountId}:instance/*
+                    - !Sub arn:${AWS::Partition}:ec2:${AWS::Region}:${AWS::AccountId}:network-interface/*
+                  Condition:
+                    StringEquals:
+                      aws:ResourceTag/eip-arbiter:cluster: !Ref ClusterId
+                      aws:ResourceTag/eip-arbiter:instance-arn: "${ec2:SourceInstanceARN}"
+                - !If
+                  - HasOverlay
+                  - Effect: Allow
+                    Action: ec2:ReplaceRoute
+                    Resource:
+                      - !Sub arn:${AWS::Partition}:ec2:${AWS::Region}:${AWS::AccountId}:route-table/${Routes}
+                      - !Sub arn:${AWS::Partition}:ec2:${AWS::Region}:${AWS::AccountId}:route-table/${FirstClientRoutes}
+                      - !Sub arn:${AWS::Partition}:ec2:${AWS::Region}:${AWS::AccountId}:route-table/${SecondClientRoutes}
+                  - !Ref AWS::NoValue
+          - !Ref AWS::NoValue
 
   NodeProfile:
     Type: AWS::IAM::InstanceProfile
@@ -457,6 +505,7 @@ Resources:
                 bus='${Bus}'
                 table='${Table}'
                 function_url='${FunctionUrl}'
+                fallback='${FallbackSetting}'
                 key_secret='${ClusterKey}'${OverlaySetting}
                 SETTINGS
                 export DEBIAN_FRONTEND=noninteractive
@@ -479,6 +528,7 @@ Resources:
               - Bus: {"Fn::ImportValue": !Sub "${ArbiterStack}-BusName"}
                 Table: {"Fn::ImportValue": !Sub "${ArbiterStack}-TableName"}
                 FunctionUrl: {"Fn::ImportValue": !Sub "${ArbiterStack}-FunctionUrl"}
+                FallbackSetting: !If [HasFallback, "on", "off"]
                 OverlaySetting: !If
                   - HasOverlay
                   - !Sub |2-
@@ -526,6 +576,97 @@ Resources:
         - {Key: Name, Value: !Sub "${ClusterId}-n2"}
         - {Key: "eip-arbiter:cluster", Value: !Ref ClusterId}
 
+  NodeTags:
+    # The fallback's policy requires each instance and its interface to be tagged with the instance's ARN, which
+    # a template cannot do. A replaced node changes `Instances`, so CloudFormation invokes the function again.
+    Type: AWS::CloudFormation::CustomResource
+    Condition: HasFallback
+    Properties:
+      ServiceToken: !GetAtt NodeTagger.Arn
+      ServiceTimeout: 300
+      ClusterId: !Ref ClusterId
+      Instances:
+        - !Sub arn:${AWS::Partition}:ec2:${AWS::Region}:${AWS::AccountId}:instance/${FirstNode}
+        - !Sub arn:${AWS::Partition}:ec2:${AWS::Region}:${AWS::AccountId}:instance/${SecondNode}
+
+  NodeTagger:
+    Type: AWS::Lambda::Function
+    Condition: HasFallback
+    Properties:
+      Description: Tags each node and its network interface for the fallback, when the node is created
+      Runtime: python3.13
+      Handler: index.handler
+      MemorySize: 512
+      Timeout: 180
+      Role: !GetAtt NodeTaggerRole.Arn
+      Code:
+        ZipFile: |
+          import json
+          import urllib.request
+
+          import boto3
+          from botocore.config import Config
+
+
+          def tag_nodes(cluster, instance_arns):
+              # Short timeouts leave enough time to report a failure to CloudFormation.
+              limits = Config(connect_timeout=5, read_timeout=8, retries={"total_max_attempts": 3})
+              ec2 = boto3.client("ec2", config=limits)
+              for arn in instance_arns:
+                  instance_id = arn.rpartition("/")[2]
+                  (reservation,) = ec2.describe_instances(InstanceIds=[instance_id])["Reservations"]
+                  interface_id = reservation["Instances"][0]["NetworkInterfaces"][0]["NetworkInterfaceId"]
+                  tags = {"eip-arbiter:cluster": cluster, "eip-arbiter:instance-arn": arn}
+                  ec2.create_tags(
+                      Resources=[instance_id, interface_id],
+                      Tags=[{"Key": key, "Value": value} for key, value in tags.items()],
+                  )
+
+
+          def handler(event, _context):
+              response = {key: event[key] for key in ("StackId", "RequestId", "LogicalResourceId")}
+              response.update(Status="SUCCESS", PhysicalResourceId="node-tags")
+              try:
+                  if event["RequestType"] != "Delete":
+                      tag_nodes(event["ResourceProperties"]["ClusterId"], event["ResourceProperties"]["Instances"])
+              except Exception as error:
+                  response.update(Status="FAILED", Reason=str(error)[:300])
+              body, headers = json.dumps(response).encode(), {"Content-Type": ""}
+              request = urllib.request.Request(event["ResponseURL"], body, headers, method="PUT")
+              urllib.request.urlopen(request, timeout=10).close()
+
+  NodeTaggerRole:
+    # The role cannot write logs, because Lambda would create a log group that outlives the stack.
+    Type: AWS::IAM::Role
+    Condition: HasFallback
+    Properties:
+      PermissionsBoundary: !If [HasPermissionsBoundary, !Ref PermissionsBoundaryArn, !Ref AWS::NoValue]
+      AssumeRolePolicyDocument:
+        Version: "2012-10-17"
+        Statement:
+          - Effect: Allow
+            Principal: {Service: lambda.amazonaws.com}
+            Action: sts:AssumeRole
+      Policies:
+        - PolicyName: node-tags
+          PolicyDocument:
+            Version: "2012-10-17"
+            Statement:
+              - Effect: Allow
+                Action: ec2:DescribeInstances
+                Resource: "*"
+              - Effect: Allow
+                Action: ec2:CreateTags
+                Resource: !Sub arn:${AWS::Partition}:ec2:${AWS::Region}:${AWS::AccountId}:instance/*
+                Condition:
+                  StringEquals: {"aws:ResourceTag/eip-arbiter:cluster": !Ref ClusterId}
+              - Effect: Allow
+                Action: ec2:CreateTags
+                Resource: !Sub arn:${AWS::Partition}:ec2:${AWS::Region}:${AWS::AccountId}:network-interface/*
+                Condition:
+                  ArnEquals:
+                    ec2:Vpc: !Sub arn:${AWS::Partition}:ec2:${AWS::Region}:${AWS::AccountId}:vpc/${Network}
+
   Address:
     # The arbiter associates this address. If the template did, CloudFormation could revert a failover.
     Type: AWS::EC2::EIP
@@ -563,6 +704,17 @@ Resources:
     Condition: HasEndpoints
     Properties:
       ServiceName: !Sub com.amazonaws.${AWS::Region}.secretsmanager
+      VpcEndpointType: Interface
+      VpcId: !Ref Network
+      SubnetIds: [!Ref FirstSubnet, !Ref SecondSubnet]
+      SecurityGroupIds: [!GetAtt EndpointGroup.GroupId]
+      PrivateDnsEnabled: true
+
+  Ec2Endpoint:
+    Type: AWS::EC2::VPCEndpoint
+    Condition: HasEc2Endpoint
+    Properties:
+      ServiceName: !Sub com.amazonaws.${AWS::Region}.ec2
       VpcEndpointType: Interface
       VpcId: !Ref Network
       SubnetIds: [!Ref FirstSubnet, !Ref SecondSubnet]

@@ -7,6 +7,7 @@ EC2, and it sends alerts about problems.
 from __future__ import annotations
 
 import os
+import time
 from typing import Any
 
 import boto3
@@ -26,6 +27,7 @@ reconciler = Reconciler(
     fleet_store=DynamoDbFleetStore(app.dynamodb, app.settings.table_name),
     gauges=app.telemetry.gauges,
     cli_options=app.settings.cli_options,
+    sleep=time.sleep,
 )
 
 

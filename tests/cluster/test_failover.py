@@ -4,15 +4,12 @@ from __future__ import annotations
 
 import contextlib
 
-import pytest
-
 from tests.cluster.harness.cluster import Cluster
 from tests.cluster.harness.faults import INJECTORS
-from tests.cluster.harness.scenario import ONE_FENCED_MOVE, ONE_MOVE, KnownDefect, scenario
+from tests.cluster.harness.scenario import ONE_FENCED_MOVE, ONE_MOVE, scenario
 
 # This outlasts the longest monitor interval of any stock agent, which is 60 s.
 AWS_OUTAGE_SECONDS = 70
-NO_FALLBACK = KnownDefect("Nothing moves the IP while the arbiter is down", "downtime_seconds")
 
 
 @scenario("reference", in_ci=True, has_control=True, downtime_seconds=14, **ONE_MOVE)
@@ -78,17 +75,6 @@ def test_client_notices_nothing_when_aws_is_unreachable(cluster: Cluster) -> Non
     cluster.observe(AWS_OUTAGE_SECONDS)
     cluster.restore_aws()
     cluster.observe()
-
-
-@pytest.mark.parametrize("aws_service", ["lambda", "dynamodb"])
-@scenario("web", has_control=True, known_defect=NO_FALLBACK, downtime_seconds=35, **ONE_MOVE)
-@scenario(
-    "postgres", has_control=True, known_defect=NO_FALLBACK, downtime_seconds=90, **ONE_FENCED_MOVE
-)
-def test_service_fails_over_while_arbiter_is_down(cluster: Cluster, aws_service: str) -> None:
-    cluster.fail_aws_service(aws_service)
-    cluster.power_off(cluster.active)
-    cluster.wait_until_served(cluster.standby)
 
 
 @scenario("redis", has_control=True, downtime_seconds=70, **ONE_FENCED_MOVE)

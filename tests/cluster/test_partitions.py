@@ -48,8 +48,9 @@ def test_client_notices_nothing_of_partition_and_merge(cluster: Cluster) -> None
 
 
 @pytest.mark.parametrize("dc", ["n1", "n2"])
-@scenario("web", active_node="n2", restarts=1)
+@scenario("no-fallback", active_node="n2", restarts=1)
 def test_client_notices_nothing_of_merge_while_dynamodb_is_down(cluster: Cluster, dc: str) -> None:
+    """With the fallback, the standby node would take the IP once. See `test_fallback`."""
     cluster.pacemaker.favor_in_elections(dc)
     cluster.fail_aws_service("dynamodb")
     partition_until_cluster_reacts(cluster)

@@ -7,10 +7,11 @@ healthy cluster, ends them, and waits for the recovery. Read the modules in this
     faults: What can go wrong.
     plans: How a seed chooses a cluster and its faults.
     world: The cluster, its AWS region, and what a client sees.
-    safety: The checks that apply at all times.
+    safety, fallback_safety: The checks that apply at all times.
     episodes: Runs a plan, and checks the recovery and the deadlines.
     model: The fakes of AWS, Pacemaker and Corosync.
 
 The arbiter runs from its Lambda handlers down to its ports. The agent runs its tasks, schedules and
-decisions. Its `daemon` module and its clients for Pacemaker and AWS do not run here.
+decisions. It also runs its storage and its client for EC2, but not its `daemon` module, its HTTP
+client, or its clients for Pacemaker and the arbiter.
 """

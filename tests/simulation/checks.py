@@ -15,8 +15,8 @@ class Check(enum.Enum):
     TERMS_INCREASE = "I1: terms only increase, and each term has one holder"
     REPORTING_HOLDER_KEEPS_IP = "I2: a holder has 3 s to respond after each claim that is stored"
     HEALTHY_HOLDER_KEEPS_IP = "I2: a holder that really serves and reports keeps its IP"
-    OUTAGE_MOVES_NOTHING = "I10: such a holder also keeps its IP after an outage of the arbiter"
-    GRANT_HAS_CLAIM = "I3: each grant rests on a fresh report of its target or of a witness"
+    OUTAGE_MOVES_NOTHING = "I10: the arbiter leaves the IP to such a holder after an outage"
+    GRANT_HAS_CLAIM = "I3: each grant rests on a fresh claim, a witness, or the target's own move"
     WITNESS_IS_CURRENT = "I3: a witness never overrules a newer report of the target"
     GRANT_GOES_TO_MEMBER = "I8: a clone of a node never gets an IP"
     REPORT_IS_FOR_OWN_CLUSTER = "I8: a report is stored only for its sender's cluster"
@@ -30,13 +30,23 @@ class Check(enum.Enum):
     RESPONSE_IS_TRUE = "a request that is refused is not stored, and one that is accepted is"
     STATUS_SHOWS_OUTAGE = "the status is not ok while clients have been down for a while"
     NO_FALSE_DOWN = "no confirmed DOWN opens while a healthy node has been serving for a while"
-    CALL_RATE = "the arbiter stays within its limits for EC2 calls and notifications"
+    CALL_RATE = "the arbiter and the nodes stay within their limits for calls and notifications"
     NO_CRASH = "neither the agent nor the arbiter raises an unexpected exception"
+
+    # The fallback, which is also checked at all times.
+    FALLBACK_FOLLOWS_PACEMAKER = "I3: a node takes an IP only as a member that may run the resource"
+    FALLBACK_HAS_CAUSE = "I11: a node takes an IP only if the arbiter is silent or fails to move it"
+    CLONE_NEVER_MOVES_IP = "I8: a clone of a node never takes an IP"
+    FALLBACK_IN_TIME = "I12: the IP soon reaches the service during an outage of the arbiter"
+    SHORT_OUTAGE_MOVES_NOTHING = "I10: a claimant that was refused waits for two minutes"
+    PARTITION_MOVES_RARELY = "I10: a node takes an IP back from a serving node after two minutes"
+    ARBITER_ADOPTS_MOVE = "I13: the arbiter leaves an IP on the serving node that has taken it"
 
     # Recovery, which applies after the faults of each episode have ended.
     SERVICE_RECOVERS = "I5, I6: one node runs the service, and it has all IPs and their grants"
     STATUS_RECOVERS = "the status is ok, DOWN is resolved, and the agents are in the steady state"
     REQUEST_IS_RECORDED = "I9: the history has the author and the outcome of each stored request"
+    FALLBACK_IS_RECORDED = "I13: the history names each node that has taken an IP"
     REPLAY_CHANGES_NOTHING = "I5: old reports that are delivered again move no IP"
 
     # Deadlines, which apply to episodes with a single fault.

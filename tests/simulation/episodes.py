@@ -13,6 +13,7 @@ from eip_arbiter.decision.models import Phase
 
 from tests.simulation.checks import Check, Violation
 from tests.simulation.faults import KINDS, Effect, Fault, Scope
+from tests.simulation.model.clock import EPOCH_SECONDS
 from tests.simulation.model.node import Node
 from tests.simulation.model.pacemaker import Stack
 from tests.simulation.plans import Episode, Plan
@@ -31,7 +32,7 @@ class Outcome:
     Attributes:
         downtime_seconds: The time in which clients were down.
         delay_seconds: The part of that time in which a node ran the service, but lacked an IP.
-        moves: The most times that one IP was granted to another node.
+        moves: The most times that one IP went to another node, by a grant or by the fallback.
         grants: The number of grants by rule.
         serving_at_end: The name of the node that served when the last fault ended, or "".
         first_served_at: When each node first served, in seconds since the start of the episode.
@@ -204,6 +205,15 @@ class _EpisodeRun:
             has_author = (id_, f"op-{id_}") in authors or id_.endswith("-back")
             details = f"the history lacks the author or the outcome of {id_}"
             self._require(Check.REQUEST_IS_RECORDED, has_author and id_ in ended, details)
+        for (id_, resource), moved_at in world.observer.fallback.moves_to_record.items():
+            if node := world.find_node(id_):  # A terminated instance cannot report its move.
+                is_recorded = any(
+                    (entry.resource, entry.facts.node) == (resource, node.name)
+                    and entry.facts.fallback_moved_at_ms >= int(1000 * (moved_at + EPOCH_SECONDS))
+                    for entry in entries
+                )
+                details = f"the history lacks the move of {resource} by {node.name}"
+                self._require(Check.FALLBACK_IS_RECORDED, is_recorded, details)
 
     def _check_replay(self) -> None:
         """Deliver old reports again. The wait is also a pause before the next episode."""
@@ -282,12 +292,21 @@ def _find_unsteadiness(world: World) -> str:
         return "an event is still being delivered"
     preferred_node = serving.name if world.plan.options.fencing == "none" else ""
     for node in world.nodes:
-        outgoing = node.agent and node.agent.store.snapshot.outgoing
-        if not outgoing or outgoing.report.next_report_within_ms < 1000 * Limit.HEARTBEAT.seconds:
-            return f"{node.name} does not report at the interval of the steady state"
+        if problem := _find_agent_unsteadiness(node):
+            return problem
         if node.host.cib.move or node.host.cib.preferred_node != preferred_node:
             return f"the constraints on {node.name} are wrong: {node.host.cib}"
     status = world.read_status()
     if status["state"] != "ok":
         return f"the status is {status['state']}: {status['problems']}"
     return "a DOWN alert is still open" if world.observer.open_outages else ""
+
+
+def _find_agent_unsteadiness(node: Node) -> str:
+    snapshot = node.agent.store.snapshot if node.agent else None
+    if snapshot and snapshot.saved.moves:
+        return f"{node.name} still reports a move by its fallback"
+    outgoing = snapshot.outgoing if snapshot else None
+    if not outgoing or outgoing.report.next_report_within_ms < 1000 * Limit.HEARTBEAT.seconds:
+        return f"{node.name} does not report at the interval of the steady state"
+    return ""

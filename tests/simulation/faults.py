@@ -103,8 +103,27 @@ def instance_stop(_world: World, node: Node, _amount: float) -> Iterator[None]:
 
 
 @_kind(Effect.TAKEOVER)
+def reboot(world: World, node: Node, _amount: float) -> Iterator[None]:
+    """Shut an instance down cleanly, and start it again. EC2 shows it as running throughout."""
+    is_shutting_down = True
+
+    def power_off_after_pacemaker() -> None:
+        if is_shutting_down and node.host.stack is Stack.STOPPING:
+            world.loop.at(0.5, power_off_after_pacemaker)
+        elif is_shutting_down:
+            node.cut_power()
+
+    world.pacemaker.stop(node.host)
+    power_off_after_pacemaker()
+    yield
+    is_shutting_down = False
+    world.start_cluster(node)
+    node.boot()
+
+
+@_kind(Effect.TAKEOVER)
 def replacement(world: World, node: Node, _amount: float) -> Iterator[None]:
-    """Terminate an instance, and then launch another with the same node name."""
+    """Terminate an instance, and then launch another from its image, with the same node name."""
     world.terminate(node)
     world.launch(node)
     yield
@@ -162,6 +181,14 @@ def dead_agent(_world: World, node: Node, _amount: float) -> Iterator[None]:
     yield
     node.agent_outages -= 1
     node.start_agent()
+
+
+@_kind()
+def agent_restart(world: World, node: Node, amount: float) -> Iterator[None]:
+    """Kill an agent, which systemd starts again within a few seconds."""
+    node.kill_agent()
+    world.loop.at(world.region.limit_to_fault_phase(3 * amount), node.start_agent)
+    yield
 
 
 @_kind()
@@ -373,6 +400,15 @@ def refused_route_table(world: World, _node: Node, _amount: float) -> Iterator[N
     world.region.routes.forbidden[world.route_tables[0]] += 1
     yield
     world.region.routes.forbidden[world.route_tables[0]] -= 1
+
+
+@_kind()
+def blocked_fallback(_world: World, node: Node, amount: float) -> Iterator[None]:
+    """Remove a node's permissions for EC2, or its route to EC2."""
+    fault = "denied" if amount < 0.5 else "unreachable"
+    node.ec2_faults[fault] += 1
+    yield
+    node.ec2_faults[fault] -= 1
 
 
 @_kind()

@@ -17,7 +17,10 @@ SINGLE_FAULT_SECONDS = (45.0, 80.0)
 """A single fault outlasts the slowest takeover, so that its end cannot hide a missing takeover."""
 OUTAGE_SECONDS = 110.0
 """A single fault that leaves the service down outlasts the limit for DOWN."""
+LONG_OUTAGE_SECONDS = (130.0, 160.0)
+"""A long outage of the arbiter outlasts the two minutes for which the fallback waits for a peer."""
 
+_ARBITER_OUTAGES = ("dynamodb_outage", "lambda_outage")
 _MOVES = ("standby_mode", "ban", "cluster_stop", "broken_service", "power_loss", "partition")
 _FREQUENT_KINDS = (*_MOVES, "partition", "failover", "switchover", "unreliable_ec2")
 
@@ -31,6 +34,7 @@ class Plan:
         size: The number of nodes.
         ips: The kind of floating IP, `elastic` or `overlay`, by followed resource.
         route_tables: The number of route tables of an overlay IP.
+        has_fallback: Whether the nodes may move an IP themselves while the arbiter is down.
         max_clock_error_seconds: How far the clock of a Lambda invocation can be off.
     """
 
@@ -41,6 +45,7 @@ class Plan:
     ips: dict[str, str] = field(default_factory=lambda: {"web": "elastic"})
     route_tables: int = 2
     has_function_url: bool = True
+    has_fallback: bool = False
     max_clock_error_seconds: float = 0.0
 
 
@@ -70,7 +75,8 @@ def make_plan(seed: int) -> Plan:
         _make_single: 8,
         _make_overlapping: 6,
         _make_witness: 4,
-        _make_arbiter_outage: 2,
+        _make_partition_with_outage: 3,
+        _make_move_during_outage: 4,
         _make_split_brain: 2,
         _make_doubtful_member: 2,
         _make_unfinished_move: 1,
@@ -85,6 +91,7 @@ def make_plan(seed: int) -> Plan:
         route_tables=rng.randint(1, 3),
         has_function_url=rng.random() < 0.7,
         max_clock_error_seconds=rng.choice((0.0, 0.0, 0.0, 0.25)),
+        has_fallback=rng.random() < 0.8,
     )
 
 
@@ -117,13 +124,35 @@ def _make_witness(rng: random.Random, size: int) -> Episode:
     return tuple(faults)
 
 
-def _make_arbiter_outage(rng: random.Random, size: int) -> Episode:
+def _make_partition_with_outage(rng: random.Random, size: int) -> Episode:
     """Return an outage of the arbiter that begins before or during a partition."""
-    kind = rng.choice(("dynamodb_outage", "lambda_outage"))
-    return (
-        Fault("partition", 5.0, 70.0, rng.randrange(1, size), rng.random()),
-        Fault(kind, rng.uniform(0, 20), rng.uniform(3, 40)),
-    )
+    seconds = rng.uniform(*LONG_OUTAGE_SECONDS) if rng.random() < 0.3 else rng.uniform(3, 40)
+    outage = Fault(rng.choice(_ARBITER_OUTAGES), rng.uniform(0, 35), seconds)
+    partition_seconds = max(70.0, outage.at + seconds + rng.uniform(-20, 10))
+    faults = [
+        Fault("partition", 10.0, partition_seconds, rng.randrange(size), rng.random()),
+        outage,
+    ]
+    if rng.random() < 0.4:
+        name = rng.choice(("agent_restart", "agent_restart", "power_loss", "instance_stop"))
+        at = outage.at + seconds * rng.random()
+        faults.append(Fault(name, at, outage.at + seconds - at, rng.randrange(size), rng.random()))
+    return tuple(faults)
+
+
+def _make_move_during_outage(rng: random.Random, size: int) -> Episode:
+    """Return an outage of the arbiter in which the active node fails, and up to two more faults."""
+    seconds = rng.uniform(*LONG_OUTAGE_SECONDS) if rng.random() < 0.15 else rng.uniform(30, 70)
+    name = rng.choice(("power_loss", "reboot", "cluster_stop", "instance_stop", *_MOVES))
+    faults = [
+        Fault(rng.choice(_ARBITER_OUTAGES), 2.0, seconds),
+        Fault(name, rng.uniform(0, 25), rng.uniform(15, seconds), 0, rng.random()),
+    ]
+    for _ in range(rng.choice((0, 0, 1, 1, 2))):
+        name = rng.choice(("agent_restart", "reboot", "power_loss", "clone", rng.choice([*KINDS])))
+        at, node = rng.uniform(0, seconds - 10), rng.randrange(size)
+        faults.append(Fault(name, at, rng.uniform(5, 30), node, rng.random()))
+    return _drop_conflicts_with_clones(faults)
 
 
 def _make_split_brain(rng: random.Random, size: int) -> Episode:
@@ -158,11 +187,7 @@ def _make_overlapping(rng: random.Random, size: int) -> Episode:
     """Return two to twelve faults of any kind."""
     count = rng.choice((2, 2, 3, 4, 6, 12))
     names = rng.choices([*KINDS, *_FREQUENT_KINDS * 2], k=count)
-    # The members are known only from the table and from each other, so a clone can rightly take
-    # over after the table is lost, or after all members are replaced.
-    if "clone" in names:
-        names = [name for name in names if name not in ("new_table", "replacement")]
-    return tuple(
+    faults = [
         Fault(
             name,
             at=rng.uniform(0, 10 + 4 * count),
@@ -171,4 +196,12 @@ def _make_overlapping(rng: random.Random, size: int) -> Episode:
             amount=rng.random(),
         )
         for name in names
-    )
+    ]
+    return _drop_conflicts_with_clones(faults)
+
+
+def _drop_conflicts_with_clones(faults: list[Fault]) -> Episode:
+    # The members are known only from the table and from each other, so a clone can rightly take
+    # over after the table is lost, or after all members are replaced.
+    has_clone = any(fault.kind == "clone" for fault in faults)
+    return tuple(f for f in faults if not has_clone or f.kind not in ("new_table", "replacement"))

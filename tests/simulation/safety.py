@@ -12,20 +12,21 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from eip_agent.cluster import BeginMove, Change, ClearObstacles
 from eip_arbiter.arbitration.notifications import PROBLEM_OPENED, PROBLEM_RESOLVED, Notification
-from eip_arbiter.decision.models import Address, ClusterState
+from eip_arbiter.decision.models import Address, ClusterState, Phase
 from eip_contract.report import NodeReport
 
 from tests.simulation.checks import Check
+from tests.simulation.fallback_safety import NEVER, FallbackObserver
 from tests.simulation.faults import Scope
 from tests.simulation.model.clock import EPOCH_SECONDS
 from tests.simulation.model.ec2 import (
+    FALLBACK_TERM,
     MANUAL_CHANGE_TERM,
     MAX_DESCRIBE_LAG_SECONDS,
     AssociationChange,
 )
 from tests.simulation.model.lambda_runtime import Invocation, get_invocation
 from tests.simulation.model.node import Node
-from tests.simulation.model.pacemaker import Stack
 from tests.simulation.model.ports import ObservedStore
 from tests.simulation.model.region import RECONCILER_INTERVAL_SECONDS
 from tools.lab.limits import CALLS_PER_MINUTE, NOTIFICATIONS_PER_MINUTE, Limit
@@ -33,7 +34,6 @@ from tools.lab.limits import CALLS_PER_MINUTE, NOTIFICATIONS_PER_MINUTE, Limit
 if TYPE_CHECKING:
     from tests.simulation.world import World
 
-NEVER = -math.inf
 TIMESTAMP_SECONDS = 1.0
 """The resolution of EventBridge's timestamps."""
 STOP_EVENT_SECONDS = 180.0
@@ -61,9 +61,10 @@ class SafetyObserver:
     """Receives the events of a run, and checks each one.
 
     Attributes:
+        fallback: The checks of the fallback.
         sent: Each report that a node has sent, with the time of its first transmission.
         grants: The number of grants by rule, for the summary.
-        moves: How often each resource's IP was granted to another node.
+        moves: How often each resource's IP went to another node, by a grant or by the fallback.
         stored_requests: The IDs of the failover requests that the table has contained.
         open_outages: The keys of the DOWN alerts that are open.
         down_opened_at: When a DOWN alert was last opened.
@@ -72,6 +73,7 @@ class SafetyObserver:
 
     def __init__(self, world: World) -> None:
         self._world, self._loop, self._require = world, world.loop, world.verdicts.require
+        self.fallback = FallbackObserver(world)
         self.sent: dict[tuple[str, int, int], tuple[NodeReport, float]] = {}
         self.grants: Counter[str] = Counter()
         self.moves: Counter[str] = Counter()
@@ -80,6 +82,7 @@ class SafetyObserver:
         self.down_opened_at = NEVER
         self.down_seconds = self._served_seconds = 0.0
         self._stored: dict[str, StoredReport] = {}
+        self._owners: dict[str, str] = {}
         self._granted: set[tuple[str, int, str]] = set()
         self._visited_at: dict[tuple[str, str], float] = {}
         self._request_targets: dict[str, Node] = {}
@@ -100,18 +103,20 @@ class SafetyObserver:
         world, now = self._world, self._loop.now
         is_in_outage = bool(world.scopes[Scope.OUTAGE])
         # The holder gets more time only once, so a second outage in a row counts as lost reports.
-        is_repeated = is_in_outage and not self._is_in_outage and self._was_recent(Scope.OUTAGE)
+        is_repeated = is_in_outage and not self._is_in_outage and self.was_recent(Scope.OUTAGE)
         self._is_in_outage = is_in_outage
         self._scope_at.update(dict.fromkeys(+world.scopes, now))
         for node in world.nodes:
             self._record_node(node)
-            if not _is_healthy_now(node) or is_repeated or world.scopes[Scope.UNRELIABLE]:
+            if not node.is_healthy or is_repeated or world.scopes[Scope.UNRELIABLE]:
                 self._healthy_seconds[node] = 0.0
             elif not is_in_outage:
                 self._healthy_seconds[node] += seconds
         serving = world.find_serving_node()
         self.down_seconds = 0.0 if serving else self.down_seconds + seconds
         self._served_seconds = self._served_seconds + seconds if serving else 0.0
+        if world.plan.has_fallback:
+            self.fallback.sample(seconds, serving)
         rivals = (node for node in world.nodes if node is not serving and node.host.is_running)
         if serving and self._is_healthy(serving):
             # These checks fail on a wrong decision, so they count whenever one was possible.
@@ -137,20 +142,21 @@ class SafetyObserver:
         is_event_pending = self._loop.now - self._stopped_at[node] < STOP_EVENT_SECONDS
         return self._healthy_seconds[node] >= Limit.HEALTHY_NODE.seconds and not is_event_pending
 
-    def _was_recent(self, scope: Scope, seconds: float = Limit.HEALTHY_NODE.seconds) -> bool:
+    def was_recent(self, scope: Scope, seconds: float = Limit.HEALTHY_NODE.seconds) -> bool:
+        """Return True if a fault of a scope was active within the last `seconds`."""
         return self._loop.now - self._scope_at[scope] < seconds
 
     def _is_arbiter_informed(self) -> bool:
         """Return True unless a recent fault of AWS has hidden the truth from the arbiter."""
         seconds = Limit.STATUS_IN_OUTAGE.seconds
         return not (
-            self._was_recent(Scope.OUTAGE, seconds)
-            or self._was_recent(Scope.UNRELIABLE, seconds)
-            or self._was_recent(Scope.HIDDEN, Limit.ROUTE_REPAIR.seconds)
+            self.was_recent(Scope.OUTAGE, seconds)
+            or self.was_recent(Scope.UNRELIABLE, seconds)
+            or self.was_recent(Scope.HIDDEN, Limit.ROUTE_REPAIR.seconds)
         )
 
     def _choose_holder_check(self) -> Check:
-        is_after_outage = self._was_recent(Scope.OUTAGE)
+        is_after_outage = self.was_recent(Scope.OUTAGE)
         return Check.OUTAGE_MOVES_NOTHING if is_after_outage else Check.HEALTHY_HOLDER_KEEPS_IP
 
     def _check_status(self) -> None:
@@ -172,7 +178,7 @@ class SafetyObserver:
         key = (report.instance_id, report.incarnation, report.seq)
         self.sent.setdefault(key, (report, self._loop.now))
         # The duration is only sampled, so a fault may have begun since the last sample.
-        if self._healthy_seconds[node] >= Limit.HEALTHY_NODE.seconds and _is_healthy_now(node):
+        if self._healthy_seconds[node] >= Limit.HEALTHY_NODE.seconds and node.is_healthy:
             states = {entry.state for entry in report.resources.values()}
             self._require(Check.REPORT_IS_TRUE, states == {"started"}, f"{node.name}: {states}")
 
@@ -193,6 +199,7 @@ class SafetyObserver:
 
     def on_table_replaced(self) -> None:
         self._stored.clear()
+        self.fallback.moves_to_record.clear()
         self.stored_requests.clear()
         self.open_outages.clear()
 
@@ -226,16 +233,21 @@ class SafetyObserver:
             if new.term > old.term and new.holder:
                 self.grants[new.rule] += 1
                 self._check_evidence(new)
+                self._count_move(resource, new.holder)
+                self.fallback.on_grant(new)
                 if old.holder not in (None, new.holder):
-                    self.moves[resource] += 1
                     self._check_takeover(before, old, new)
+
+    def _count_move(self, resource: str, instance_id: str) -> None:
+        self.moves[resource] += self._owners.get(resource, instance_id) != instance_id
+        self._owners[resource] = instance_id
 
     def _check_removal(self, instance_id: str) -> None:
         """Allow the removal of a member only if it is tagged for another cluster and is silent."""
         if node := self._world.find_node(instance_id):
             is_retagged = self._loop.now - self._retagged_at[node] < RECONCILER_INTERVAL_SECONDS
             was_silent = self._loop.now - self._silent_at[node] < Limit.HEALTHY_NODE.seconds
-            was_unheard = self._was_recent(Scope.OUTAGE) or self._was_recent(Scope.UNRELIABLE)
+            was_unheard = self.was_recent(Scope.OUTAGE) or self.was_recent(Scope.UNRELIABLE)
             is_allowed = is_retagged and (was_silent or was_unheard)
             self._require(Check.UNTAGGED_MEMBER_STAYS, is_allowed, f"{node.name} was removed")
 
@@ -247,7 +259,7 @@ class SafetyObserver:
         invocation = get_invocation()
         decided_at = invocation.snapshot_at if invocation else self._loop.now
         delay = stored.stored_at - stored.sent_at - TIMESTAMP_SECONDS - self._clock_error
-        is_punctual = delay <= Limit.LATE_REPORT.seconds or self._was_recent(Scope.UNRELIABLE)
+        is_punctual = delay <= Limit.LATE_REPORT.seconds or self.was_recent(Scope.UNRELIABLE)
         return decided_at - stored.stored_at <= lifetime and is_punctual
 
     @property
@@ -261,7 +273,8 @@ class SafetyObserver:
         own = self._stored.get(new.holder or "")
         if new.holder in world.clone_ids:
             self._require(Check.GRANT_GOES_TO_MEMBER, False, grant)
-        if own and own.is_claim(resource) and self._is_fresh(own):
+        is_adoption = new.phase is Phase.SETTLED and self.fallback.has_taken(new)
+        if is_adoption or (own and own.is_claim(resource) and self._is_fresh(own)):
             world.verdicts.evaluated.add(Check.GRANT_HAS_CLAIM)
             return
         witnesses = [
@@ -286,7 +299,7 @@ class SafetyObserver:
         if stored.is_claim(old.resource) and not was_stopped:
             silence = self._loop.now - stored.stored_at + self._clock_error
             # A report's time is taken before the write, which can be slow.
-            is_reliable = not self._was_recent(Scope.UNRELIABLE)
+            is_reliable = not self.was_recent(Scope.UNRELIABLE)
             if is_reliable and stored.stored_at - stored.sent_at <= Limit.LATE_REPORT.seconds:
                 has_timed_out = silence >= Limit.RESPONSE.seconds
                 details = f"{takeover}, which claimed it {silence:.1f} s ago"
@@ -321,7 +334,8 @@ class SafetyObserver:
         )
         return has_sole_quorum or is_holder_fenced or has_rest_of_group or has_ip or serves_alone
 
-    def on_move_confirmed(self, address: Address) -> None:
+    def has_had_ip(self, address: Address) -> bool:
+        """Return True if an IP is on its holder, or was there recently enough to be seen there."""
         world = self._world
         interface_id = world.region.ec2.instances[address.holder or ""].node.interface_id
         location = world.region.ec2.locate(address.allocation_id)
@@ -331,9 +345,12 @@ class SafetyObserver:
             self._loop.now - left_at < MAX_DESCRIBE_LAG_SECONDS + Limit.MOVE_DEADLINE.seconds
         )
         is_there = location is not None and location.interface_id == interface_id
-        if not self._was_recent(Scope.UNRELIABLE):
+        return is_there or was_there
+
+    def on_move_confirmed(self, address: Address) -> None:
+        if not self.was_recent(Scope.UNRELIABLE):
             details = f"{address.resource} has not reached {address.holder}"
-            self._require(Check.CONFIRMED_MOVE_HAPPENED, is_there or was_there, details)
+            self._require(Check.CONFIRMED_MOVE_HAPPENED, self.has_had_ip(address), details)
 
     # EC2.
 
@@ -356,14 +373,18 @@ class SafetyObserver:
         world, now = self._world, self._loop.now
         for association in filter(None, (change.before, change.after)):
             self._visited_at[change.allocation_id, association.interface_id] = now
+        source = world.find_node(change.before.interface_id) if change.before else None
+        target = world.find_node(change.after.interface_id) if change.after else None
+        self.fallback.on_association_changed(change, source, target)
         if change.term == MANUAL_CHANGE_TERM:
             return
-        if change.after:
+        if change.term == FALLBACK_TERM and target:
+            _, address = world.region.ec2.addresses[change.allocation_id]
+            self._count_move(address.resource, target.instance_id)
+        elif change.term != FALLBACK_TERM and change.after:
             grant = (change.allocation_id, change.term, change.after.interface_id)
             self._require(Check.CALL_HAS_GRANT, grant in self._granted, f"no grant for {grant}")
-        source = change.before and world.find_node(change.before.interface_id)
-        target = change.after and world.find_node(change.after.interface_id)
-        # The arbiter cannot withdraw a call that EC2 applies long after the client's timeout.
+        # A caller cannot withdraw a call that EC2 applies long after the client's timeout.
         is_punctual = now - change.requested_at <= Limit.EC2_CALL.seconds
         if source and source is not target and is_punctual and self._is_healthy(source):
             idle_seconds = now - self._active_at[target] if target else math.inf
@@ -402,7 +423,3 @@ class SafetyObserver:
                 is_lasting = self._served_seconds > Limit.DOWN_RESOLUTION.seconds
                 is_false = node and is_lasting and self._is_healthy(node)
                 self._require(Check.NO_FALSE_DOWN, not is_false, detail["message"])
-
-
-def _is_healthy_now(node: Node) -> bool:
-    return node.is_reporting and node.host.is_running and node.host.stack is Stack.UP

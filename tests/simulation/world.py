@@ -6,6 +6,8 @@ from __future__ import annotations
 
 import itertools
 import random
+import shutil
+import tempfile
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
@@ -22,7 +24,12 @@ from eip_arbiter.decision.models import Address, ClusterState
 from tests.simulation.checks import Check, Verdicts
 from tests.simulation.faults import Scope
 from tests.simulation.model import clock
-from tests.simulation.model.ec2 import MANUAL_CHANGE_TERM, AssociationChange, Instance
+from tests.simulation.model.ec2 import (
+    FALLBACK_TERM,
+    MANUAL_CHANGE_TERM,
+    AssociationChange,
+    Instance,
+)
 from tests.simulation.model.node import Node
 from tests.simulation.model.pacemaker import Cib, Options, Pacemaker, Stack
 from tests.simulation.model.region import Region
@@ -47,7 +54,9 @@ class World:
         timeline: The log of all programs, if the run keeps one.
     """
 
-    def __init__(self, plan: Plan, *, keep_timeline: bool) -> None:
+    def __init__(self, plan: Plan, disks: str, *, keep_timeline: bool) -> None:
+        """Create the cluster. `disks` is an empty directory for the agents' saved states."""
+        self._disks = disks
         self.plan, self.rng = plan, random.Random(f"{plan.seed} world")
         self.loop = clock.CURRENT.loop = clock.Loop()
         self.timeline: list[str] = []
@@ -122,7 +131,7 @@ class World:
         """Create a tagged instance for a node. It is still off."""
         number = next(self._numbers)
         node.instance_id, node.interface_id = f"i-{number:017x}", f"eni-{number:017x}"
-        node.host.cib = Cib()
+        node.host.cib, node.host.has_had_peer = Cib(), False
         if node not in self.nodes:
             self.clone_ids.add(node.instance_id)
         private_ips = (f"10.0.0.{number}", f"10.0.1.{number}")
@@ -145,7 +154,11 @@ class World:
     def create_clones(self) -> list[Node]:
         """Return a copy of the cluster without instances. Each node runs the service even alone."""
         options = replace(self.plan.options, stops_without_quorum=False, fencing="none")
-        return self._create_cluster(options, "clone ")
+        clones = self._create_cluster(options, "clone ")
+        state_dirs = {node.name: node.settings.state_dir for node in self.nodes}
+        for clone in clones:
+            shutil.copytree(state_dirs[clone.name], clone.settings.state_dir, dirs_exist_ok=True)
+        return clones
 
     def create_neighbor(self) -> tuple[str, str]:
         """Tag an instance and an IP for another cluster, and return its ID and the instance's."""
@@ -213,11 +226,18 @@ class World:
     def _create_cluster(self, options: Options, label: str = "") -> list[Node]:
         pacemaker = Pacemaker(self.loop, self.rng, options, lambda line: self.log(label + line))
         url = "https://function.example" if self.plan.has_function_url else ""
-        settings = Settings(CLUSTER_ID, function_url=url, resources=tuple(self.plan.ips))
-        names = (f"n{number}" for number in range(1, self.plan.size + 1))
-        nodes = [Node(self.region, pacemaker, replace(settings, node_name=n)) for n in names]
-        for node in nodes:
-            node.process.name = label + node.name
+        nodes = []
+        for number in range(1, self.plan.size + 1):
+            settings = Settings(
+                CLUSTER_ID,
+                function_url=url,
+                resources=tuple(self.plan.ips),
+                node_name=f"n{number}",
+                state_dir=tempfile.mkdtemp(dir=self._disks),
+                fallback="on" if self.plan.has_fallback else "off",
+            )
+            nodes.append(Node(self.region, pacemaker, settings))
+            nodes[-1].process.name = label + settings.node_name
         by_host = {node.host: node for node in nodes}
         pacemaker.power_off = lambda host: by_host[host].stop_instance()
         return nodes
@@ -241,7 +261,8 @@ class World:
 
     def _on_association_changed(self, change: AssociationChange) -> None:
         node = change.after and self.find_node(change.after.interface_id)
-        self.log(f"EC2: {change.allocation_id} goes to {node and node.name} (term {change.term})")
+        cause = "fallback" if change.term == FALLBACK_TERM else f"term {change.term}"
+        self.log(f"EC2: {change.allocation_id} goes to {node and node.name} ({cause})")
         self.observer.on_association_changed(change)
         if node and change.after and change.after.private_ip and self.interrupting_faults:
             node.interrupt_aws(self.rng.uniform(*RECONNECT_SECONDS))
@@ -250,6 +271,8 @@ class World:
 @contextmanager
 def open_world(plan: Plan, *, keep_timeline: bool = False) -> Iterator[World]:
     """Create a world whose nodes are booting, and end all of its tasks afterward."""
-    world = World(plan, keep_timeline=keep_timeline)
-    with mock.patch("eip_agent.tasks.log", world.log_agent), closing(world.loop):
-        yield world
+    # A simulated power loss never loses a finished write, so waiting for the real disk is useless.
+    with tempfile.TemporaryDirectory() as disks, mock.patch("os.fsync"):
+        world = World(plan, disks, keep_timeline=keep_timeline)
+        with mock.patch("eip_agent.tasks.log", world.log_agent), closing(world.loop):
+            yield world

@@ -45,7 +45,14 @@ def resource(number: int, changes: dict[str, Any], *, for_ms: int) -> ResourceSt
         "for_ms": for_ms,
         "could_run": not changes.get("health_failures"),
     }
-    optional = ("group", "service", "failed_resource", "is_missing", "is_presumed_stopped")
+    optional: tuple[str, ...] = (
+        "group",
+        "service",
+        "failed_resource",
+        "is_missing",
+        "is_presumed_stopped",
+    )
+    optional += ("fallback_moved_at_ms",)
     values |= {key: changes.pop(key) for key in [*values, *optional] if key in changes}
     own_name = changes.get("node_name", f"n{number}")
     names = tuple(changes.pop("active_on", (own_name,) if values["state"] == "started" else ()))

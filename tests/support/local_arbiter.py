@@ -10,6 +10,7 @@ import json
 import re
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Self
 
@@ -22,12 +23,14 @@ from eip_arbiter.app import build_arbiter
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.arbitration.ratelimit import DescribeBackoff
 from eip_arbiter.aws.clients import DYNAMODB_CONFIG, EC2_CONFIG, EVENTS_CONFIG
+from eip_arbiter.aws.codec import RECEIVED_AT
 from eip_arbiter.aws.ec2 import build_ec2
 from eip_arbiter.aws.email_limiter import EmailLimiter, EmailStore
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.aws.notifier import AwsNotifier
 from eip_arbiter.config import read_settings
 from eip_contract.report import NodeReport
+from eip_contract.state import REPORTS
 
 from tests.support.cluster_driver import Cluster
 from tests.support.fake_notifier import NullNotifier
@@ -160,6 +163,28 @@ class LocalArbiter:
     def wait(self, seconds: float) -> None:
         """Advance the clock without sleeping."""
         self.now_ms += int(seconds * 1000)
+
+    def wait_while_reporting(self, cluster: Cluster, instance_id: str, seconds: float) -> None:
+        """Advance the clock as if a node had kept repeating its last report, if it has one.
+
+        After `wait`, the missing reports look like an outage of the arbiter. This method only
+        updates the time of the stored report, because delivering each heartbeat would be slow.
+        """
+        self.wait(seconds)
+        table = cluster.aws.client("dynamodb", "lab")
+        with suppress(table.exceptions.ConditionalCheckFailedException):
+            table.update_item(
+                TableName=cluster.table_name,
+                Key={"pk": {"S": f"cluster#{cluster.id}"}, "sk": {"S": "state"}},
+                UpdateExpression="SET #reports.#node.#at = :now",
+                ConditionExpression="attribute_exists(#reports.#node)",
+                ExpressionAttributeNames={
+                    "#reports": REPORTS,
+                    "#node": instance_id,
+                    "#at": RECEIVED_AT,
+                },
+                ExpressionAttributeValues={":now": {"N": str(self.now_ms)}},
+            )
 
     def call_api(self, payload: Any, invocation_id: str = "request-1") -> dict[str, Any]:
         """Advance the clock slightly, and pass an operator's request to the API."""

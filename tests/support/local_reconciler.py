@@ -94,6 +94,7 @@ class LocalReconciler:
             ec2=SingleClusterEc2(local.ec2, cluster.id),
             fleet_store=IsolatedFleetStore(local.dynamodb, cluster.table_name),
             gauges=self.gauges.append,
+            sleep=local.wait,
         )
 
     def run_once(self, after_seconds: float = 60) -> dict[str, int]:

@@ -30,16 +30,14 @@ class Case:
     Attributes:
         label: The event's name in the tables.
         default_runs: The number of runs unless `--runs` is given.
-        is_repeated: False if the result is whether a failover occurs, which one run shows.
     """
 
     label: str
     default_runs: int = 1
-    is_repeated: bool = True
 
     def count_runs(self, requested: int | None) -> int:
         """Return how often to run the case, given the value of `--runs`."""
-        return requested if requested and self.is_repeated else self.default_runs
+        return requested or self.default_runs
 
 
 CASES = {
@@ -47,8 +45,8 @@ CASES = {
     "power-loss": Case("Power loss", 3),
     "partition": Case("Partition and merge"),
     "partition-power-loss": Case("Partition, then power loss"),
-    "lambda-outage": Case("Power loss while Lambda is down", is_repeated=False),
-    "dynamodb-outage": Case("Power loss while DynamoDB is down", is_repeated=False),
+    "lambda-outage": Case("Power loss while Lambda is down", 3),
+    "dynamodb-outage": Case("Power loss while DynamoDB is down", 3),
 }
 
 

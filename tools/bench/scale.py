@@ -164,7 +164,9 @@ def measure_reconciler(clusters: int) -> dict[str, Any]:
         clock=lambda: builders.NOW,
         notifier=NullNotifier(),
     )
-    reconciler = Reconciler(arbiter, aws, DynamoDbFleetStore(aws, TABLE), lambda _levels: None)
+    reconciler = Reconciler(
+        arbiter, aws, DynamoDbFleetStore(aws, TABLE), lambda _: None, lambda _: None
+    )
     started_at = time.process_time()
     summary = reconciler.run()
     cpu_ms = (time.process_time() - started_at) * 1000

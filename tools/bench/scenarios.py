@@ -15,7 +15,7 @@ FOOTPRINT_NODE_ID = (
     "tests/cluster/test_footprint.py::test_idle_agents_stay_within_their_limits[reference]"
 )
 _VARIANT_BY_SERVICE = {"nginx": "web", "postgres": "postgres"}
-_OUTAGE_TEST = "test_failover.py::test_service_fails_over_while_arbiter_is_down"
+_OUTAGE_TEST = "test_fallback.py::test_service_fails_over_while_arbiter_is_down"
 # The variant replaces the braces.
 _TEST_BY_CASE = {
     "switchover": "test_switchover.py::test_switchover_moves_service_with_one_gap[{}]",

@@ -39,7 +39,7 @@ def _list_agent_settings() -> Iterator[Row]:
     """Yield a row for each paragraph of the sample file: a comment followed by its settings."""
     sample = (ROOT / "node_agent/etc/eip-agent.conf").read_text().partition("[agent]\n")[2]
     for paragraph in sample.strip().split("\n\n"):
-        names = re.findall(r"(?m)^#?([a-z_]+) =", paragraph)
+        names = re.findall(r"(?m)^#?([a-z0-9_]+) =", paragraph)
         comment = " ".join(re.findall(r"(?m)^# (.*)", paragraph))
         defaults = [_format_default(getattr(Settings(), name)) for name in names]
         if len(set(defaults)) == 1:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import textwrap
 
+from eip_arbiter.decision.fallback import r082_fallback
 from eip_arbiter.decision.rules import RULES, Rule
 
 from tests.unit.rules.scenarios import SCENARIO_FOLDER, load_scenarios
@@ -26,6 +27,19 @@ decides. See [Architecture](architecture.md) for the design and
 
 Each example is a test scenario, in which n1 and n2 are nodes, followed by the arbiter's message.
 """
+FALLBACK_SECTION = """## R082: A node used its fallback
+
+{summary}
+
+This rule comes first, because the arbiter looks the IP up in EC2 when a confirmed member reports a
+move of its own. The grant needs no other EC2 call. If EC2 does not show the IP on that node within
+15 s of the move, the report is only recorded in the history. See the
+[tests](../../tests/integration/arbitration/test_fallback.py) for examples.
+
+After an outage of the arbiter, a node that has a fallback gets up to 12 s to report such a move.
+Until it has reported, no rule moves the IP to that node or repairs drift.
+"""
+"""The section of the rule that needs a lookup in EC2, which a scenario cannot describe."""
 SECTIONS = {
     "R020": ("Failover request", "request-target-claims"),
     "R030": ("Move is in progress", "move-is-in-progress"),
@@ -49,7 +63,8 @@ SECTIONS = {
 
 def render_page() -> str:
     """Return the page as Markdown."""
-    return "\n".join([INTRODUCTION, *map(_render_rule, RULES)])
+    fallback = FALLBACK_SECTION.format(summary=(r082_fallback.__doc__ or "").partition("\n")[0])
+    return "\n".join([INTRODUCTION, fallback, *map(_render_rule, RULES)])
 
 
 def get_rule_id(rule: Rule) -> str:

@@ -143,6 +143,7 @@ def simulated_deployment(folder: Path, *, aws_port: int = 0) -> Iterator[Deploym
             resources=("eip",),
             layout=LAYOUTS["dual-stack"],
         )
+        world.enable_fallback()
         pages = {node: find_free_port() for node in nodes}
         cluster = build_simulated_cluster(folder, aws, world, pages)
         with contextlib.ExitStack() as stack:
@@ -165,6 +166,7 @@ def build_simulated_cluster(
     *,
     token_ms: int = 1000,
     cluster_id: str = CLUSTER_ID,
+    has_fallback: bool = True,
 ) -> SimulatedCluster:
     """Build a cluster whose nodes start the agent, a metadata service and a web page at boot.
 
@@ -175,6 +177,7 @@ def build_simulated_cluster(
         pages: The port of each node's web page.
         token_ms: Corosync's token timeout.
         cluster_id: The value of the tag `eip-arbiter:cluster`.
+        has_fallback: The agents' setting. The caller must give the nodes the permissions.
     """
     ports = {node: find_free_port() for node in pages}
 
@@ -187,6 +190,8 @@ def build_simulated_cluster(
                 cluster_id=cluster_id,
                 resources=" ".join(world.resources),
                 run_dir=str(node.run_dir),
+                state_dir=str(node.state_dir),
+                fallback="on" if has_fallback else "off",
                 metadata_endpoint=f"http://127.0.0.1:{metadata_port}",
             )
         )

@@ -29,7 +29,10 @@ FAKE_SYSTEMCTL = """#!/bin/sh
 exec /usr/bin/systemctl "$@"
 """
 _PACKAGE = "/var/tmp/eip-agent.deb"  # noqa: S108 - The path is on a node's private disk.
-_CREATE_RUN_DIR = "install -d -o eip-agent -g haclient -m 755 /run/eip-agent"
+_CREATE_DIRECTORIES = (
+    "install -d -o eip-agent -g haclient -m 755 /run/eip-agent && "
+    "install -d -o eip-agent -g haclient -m 700 /var/lib/eip-agent"
+)
 
 
 @dataclass(frozen=True)
@@ -134,7 +137,7 @@ def install_agents(environment: Environment, **settings: str) -> None:
 
 def start_agent(cluster: RealCluster, name: str, env: Mapping[str, str] | None = None) -> None:
     """Start the agent as its systemd unit does, and wait until it has set its process name."""
-    cluster.run(name, ["sh", "-c", _CREATE_RUN_DIR])
+    cluster.run(name, ["sh", "-c", _CREATE_DIRECTORIES])
     agent = cluster.spawn(
         name,
         ["/usr/bin/eip-agent", "run", "--config", "/etc/eip-agent/eip-agent.conf"],

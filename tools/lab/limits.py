@@ -33,6 +33,14 @@ class Limit(Enum):
     SERVICE_RESTART = 15, "how long a holder may lack its service while a claimant runs it"
     HEALTHY_NODE = 25, "after this long without a fault, the arbiter must know that a node serves"
 
+    # The fallback.
+    ARBITER_SILENCE = 5, "how long a report must stay unconfirmed before a node may take an IP"
+    CLUSTER_VIEW = 15, "how old a node's view may be: one interval plus one command or read"
+    RIVAL = 120, "how long a node that was serving in another partition keeps the IP"
+    MERGE = 15, "how long that node may still keep the IP after it has become reachable"
+    FALLBACK_TAKEOVER = 10, "how long clients may wait for the IP while the arbiter is down"
+    SAVED_MOVE = 5, "a node has saved its own move this soon, so that a reboot cannot lose it"
+
     # Deadlines for a single fault.
     TAKEOVER = 5, "how long clients may wait for the IP while a node runs the service"
     FAILOVER_REQUEST = 15, "the target serves this soon, plus the time for the service to start"
@@ -52,8 +60,15 @@ class Limit(Enum):
     DOWN_RESOLUTION = 30, "DOWN resolves this soon after the service returns"
 
 
-CALLS_PER_MINUTE = {"associate": 30, "disassociate": 30, "locate": 60, "describe": 30}
-"""The most EC2 calls of each kind that the arbiter may make for one IP, cluster or instance."""
+CALLS_PER_MINUTE = {
+    "associate": 30,
+    "disassociate": 30,
+    "locate": 60,
+    "describe": 30,
+    "fallback": 120,
+}
+"""The most EC2 calls of each kind that the arbiter may make for one IP, cluster or instance.
+`fallback` counts all calls of one node, which has up to two IPs with three route tables each."""
 
 NOTIFICATIONS_PER_MINUTE = 10
 """The most notifications of one type about one IP or problem."""

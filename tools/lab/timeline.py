@@ -186,7 +186,7 @@ class Timeline:
             # "superseded" means that another invocation had a newer report and made the decision.
             if not rule or fields.get("level") not in ("INFO", "ERROR") or step == "superseded":
                 continue
-            kind: EventKind = "grant" if step == "grant" else "decision"
+            kind: EventKind = "grant" if step in ("grant", "adopted") else "decision"
             # While nothing changes, the arbiter logs the same decision for every report.
             previous_rule = self._swap_value("rule", "" if step == "settled" else rule)
             if kind == "grant" or rule != previous_rule:

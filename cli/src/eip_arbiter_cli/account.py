@@ -1,7 +1,7 @@
 """Reads and changes a cluster's AWS resources for `join`, `leave` and `remove-node`.
 
 The commands first plan their changes, then ask for confirmation, and then apply the changes.
-They find the remaining work by reading the EC2 tags and the IAM policy attachments, so an
+They find the remaining work by reading the EC2 tags and the roles' IAM policies, so an
 interrupted command can be run again.
 
 The arbiter (the control plane) moves a cluster's floating IPs between its nodes, which are EC2
@@ -166,6 +166,12 @@ class Account:
         self._get_client = cache(self.control_plane.create_client)
         self.status = self.control_plane.find_status(self.cluster)
 
+    @property
+    def ec2_arn_prefix(self) -> str:
+        """Return the start of the account's EC2 ARNs, such as "arn:aws:ec2:REGION:ACCOUNT"."""
+        _, partition, _, _, account_id, *_ = self.node_policy_arn.split(":")
+        return f"arn:{partition}:ec2:{self.control_plane.region_name}:{account_id}"
+
     def call(
         self, service: str, operation: str, *, none_if: str = "", empty_if: str = "", **params: Any
     ) -> Any:
@@ -214,6 +220,19 @@ class Account:
         """Return those of the instances that exist and are not terminated."""
         return self.find_instances({"instance-id": sorted(instance_ids)}) if instance_ids else []
 
+    def find_other_nodes(self, nodes: Sequence[Ec2Object]) -> list[Ec2Object]:
+        """Return the nodes of all clusters, except `nodes`.
+
+        A new node has a tag before the arbiter knows it, and a member can lose its tag. Both use
+        their role's permissions, so both count.
+        """
+        tagged = self.find_instances({"tag-key": [TAG_CLUSTER]})
+        clusters = [self.status, *self.control_plane.send("list", limit=10_000)["clusters"]]
+        known_ids = {item["instance"] for cluster in clusters for item in cluster["instances"]}
+        untagged = self.find_instances_by_id(known_ids - {item["InstanceId"] for item in tagged})
+        excluded_ids = {node["InstanceId"] for node in nodes}
+        return [item for item in tagged + untagged if item["InstanceId"] not in excluded_ids]
+
     def find_elastic_ips(self) -> dict[str, Ec2Object]:
         """Return the region's Elastic IPs by public IP, or by carrier IP in a Wavelength Zone."""
         items = self.describe("addresses", "Addresses", {})
@@ -233,6 +252,20 @@ class Account:
         roles = response["InstanceProfile"]["Roles"] if response else []
         # An instance profile contains at most one role.
         return str(roles[0]["RoleName"]) if roles else ""
+
+    def group_by_role(self, instances: Sequence[Ec2Object]) -> dict[str, list[Ec2Object]]:
+        """Return the instances by role name, with one IAM call for each instance profile.
+
+        The key "" holds the instances that have no role.
+        """
+        role_by_profile: dict[str, str] = {}
+        groups: dict[str, list[Ec2Object]] = {}
+        for instance in instances:
+            profile = instance.get("IamInstanceProfile", {}).get("Arn", "")
+            if profile not in role_by_profile:
+                role_by_profile[profile] = self.get_role_name(instance)
+            groups.setdefault(role_by_profile[profile], []).append(instance)
+        return groups
 
     def has_node_policy(self, role: str) -> bool:
         """Return True if the stack's node policy is attached to the IAM role."""

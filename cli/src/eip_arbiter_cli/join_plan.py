@@ -31,7 +31,8 @@ from eip_arbiter_cli.account import (
     validate_tag,
 )
 from eip_arbiter_cli.client import AccessDeniedError, CommandError, ExitCode
-from eip_arbiter_cli.network import check_aws_access, check_client_path
+from eip_arbiter_cli.fallback import TAG_INSTANCE_ARN, FallbackPlanner
+from eip_arbiter_cli.network import check_aws_access, check_client_path, check_ec2_access
 from eip_arbiter_cli.private_ips import (
     advise_assigning,
     advise_tagging,
@@ -78,9 +79,12 @@ class JoinPlanner:
         elastic_ips: All Elastic IPs in the region, by public IP.
         route_tables: All route tables in the nodes' VPCs.
         interfaces: The network interface that receives the floating IPs, by instance ID.
+        interface_tags: The tags of the nodes' network interfaces, by interface ID.
         resources: The Pacemaker resource ID of each of the cluster's addresses, by address.
         private_ip_indexes: The value of `TAG_PRIVATE_IP_INDEX` for each of the cluster's Elastic
             IPs. Index 0 stands for the interface's primary private IP.
+        overlay_tables: The IDs of the route tables that have one of the cluster's overlay IPs.
+        has_fallback: Whether the cluster will have the fallback. `plan` sets this field.
     """
 
     account: Account
@@ -89,10 +93,19 @@ class JoinPlanner:
     elastic_ips: dict[str, Ec2Object] = field(default_factory=dict)
     route_tables: Sequence[Ec2Object] = ()
     interfaces: dict[str, Ec2Object] = field(default_factory=dict)
+    interface_tags: dict[str, dict[str, str]] = field(default_factory=dict)
     resources: dict[str, str] = field(default_factory=dict)
     private_ip_indexes: dict[str, int] = field(default_factory=dict)
+    overlay_tables: set[str] = field(default_factory=set)
+    has_fallback: bool = False
 
-    def plan(self, addresses: Sequence[tuple[str, str | None]], table_ids: Sequence[str]) -> None:
+    def plan(
+        self,
+        addresses: Sequence[tuple[str, str | None]],
+        table_ids: Sequence[str],
+        *,
+        fallback_option: bool | None,
+    ) -> None:
         """Run all checks and plan all changes.
 
         The addresses are tagged last, because the arbiter starts to act when it sees those tags.
@@ -101,6 +114,7 @@ class JoinPlanner:
             addresses: Pairs of an --address value and its --resource value. The resource is None if
                 the user omitted it. An Elastic IP can be given as its public IP or allocation ID.
             table_ids: The --route-table values.
+            fallback_option: True for --fallback, False for --no-fallback, and None for neither.
 
         Raises:
             CommandError: The arguments are inconsistent, or a check failed.
@@ -123,7 +137,8 @@ class JoinPlanner:
         # Route tables apply only to overlay IPs, so reject them if no overlay IP was requested.
         if table_ids and requested.keys() <= self.elastic_ips.keys():
             raise CommandError("--route-table requires an overlay IP as --address", ExitCode.USAGE)
-        self._plan_node_policy()
+        nodes_by_role = self.account.group_by_role(self.nodes)
+        self._plan_node_policy(nodes_by_role)
         self._plan_nodes({*requested, *self.resources})
         old_resources = dict(self.resources)
         node_change_count = len(self.account.changes)
@@ -144,6 +159,12 @@ class JoinPlanner:
         del self.account.changes[node_change_count:]
         for node in self.nodes:
             self._plan_private_ips(node, old_resources)
+        # The fallback's policy is the first change, so that a user who may not write it is stopped
+        # before anything has changed.
+        node_changes, self.account.changes = self.account.changes, []
+        self._plan_fallback(nodes_by_role, fallback_option, is_new_cluster=not old_resources)
+        self.account.changes += node_changes
+        self._plan_instance_arn_tags()
         self.account.changes += address_changes
         self._check_failover_readiness()
 
@@ -155,12 +176,17 @@ class JoinPlanner:
             self.account, self.nodes, self.route_tables, self.private_ip_indexes.keys()
         )
         self.warnings += warnings
+        if self.has_fallback:
+            self.warnings += check_ec2_access(
+                self.account, self.nodes, self.route_tables, self.private_ip_indexes.keys()
+            )
         return {
             "cluster_id": self.account.cluster,
             "bus": outputs["BusName"],
             "table": outputs["TableName"],
             "function_url": outputs["FunctionUrl"] if use_function_url else "none",
             "resources": " ".join(sorted(self.resources.values())),
+            "fallback": "on" if self.has_fallback else "off",
         }
 
     def load_addresses(self) -> None:
@@ -203,6 +229,7 @@ class JoinPlanner:
                         validate(f"{name}={value}", _ROUTE_OPTION_PATTERN)
                     account.check_stack(overlay_ip, settings.get("stack"))
                     self.resources[overlay_ip] = validate(settings.get("resource") or "eip")
+                    self.overlay_tables.add(table["RouteTableId"])
 
     def _load_registered_addresses(self, requested: Collection[str]) -> None:
         """Record the addresses that the arbiter manages, whose settings override the tags.
@@ -219,17 +246,18 @@ class JoinPlanner:
             self.resources[key] = address["resource"]
             if key in self.elastic_ips:
                 self.private_ip_indexes[key] = address["private_ip_index"]
+            elif not any(key in parse_route_tags(table) for table in self.route_tables):
+                # The overlay IP has lost its tags, or another account owns them.
+                self.overlay_tables.update(self._find_targets(key))
 
-    def _plan_node_policy(self) -> None:
+    def _plan_node_policy(self, nodes_by_role: Mapping[str, Sequence[Ec2Object]]) -> None:
         """Plan to attach the node policy to each node's IAM role, unless the role already has it.
 
         Raises:
             PreconditionError: A node has no IAM role.
         """
-        # Nodes can share a role, so keep one node for each role name.
-        nodes_by_role = {self.account.get_role_name(node): node for node in self.nodes}
-        # `get_role_name` returns "" for a node without a role, so the key "" holds such a node.
-        if node := nodes_by_role.get(""):
+        if "" in nodes_by_role:
+            node = nodes_by_role[""][0]
             raise PreconditionError(
                 f"{format_instance(node)} has no IAM role. Create an instance profile with a role "
                 "for EC2 (it needs no policy). You need ec2:AssociateIamInstanceProfile and "
@@ -240,6 +268,36 @@ class JoinPlanner:
             description = f"attach the stack's node policy to the role {role}"
             params = {"RoleName": role, "PolicyArn": self.account.node_policy_arn}
             self.account.plan_call(description, "iam", "attach_role_policy", **params)
+
+    def _plan_fallback(
+        self,
+        nodes_by_role: Mapping[str, Sequence[Ec2Object]],
+        option: bool | None,
+        *,
+        is_new_cluster: bool,
+    ) -> None:
+        """Set `has_fallback`, and plan to write or delete the fallback's policy."""
+        allocation_ids = [self.elastic_ips[ip]["AllocationId"] for ip in self.private_ip_indexes]
+        planner = FallbackPlanner(
+            self.account, nodes_by_role, allocation_ids, self.overlay_tables, is_new_cluster
+        )
+        self.has_fallback, warnings = planner.plan(option)
+        self.warnings += warnings
+
+    def _plan_instance_arn_tags(self) -> None:
+        """Plan to add or remove the tag that lets each node associate an Elastic IP with itself."""
+        for node in self.nodes:
+            instance_id = node["InstanceId"]
+            eni_id = self.interfaces[instance_id]["NetworkInterfaceId"]
+            label = f"{format_instance(node)} and {eni_id}"
+            current = {instance_id: get_tags(node), eni_id: self.interface_tags.get(eni_id, {})}
+            if self.has_fallback:
+                arn = f"{self.account.ec2_arn_prefix}:instance/{instance_id}"
+                self._plan_tags(label, current, {TAG_INSTANCE_ARN: arn})
+            elif any(TAG_INSTANCE_ARN in tags for tags in current.values()):
+                description = f"remove tags from {label}: {TAG_INSTANCE_ARN}"
+                params = {"Resources": sorted(current), "Tags": [{"Key": TAG_INSTANCE_ARN}]}
+                self.account.plan_call(description, "ec2", "delete_tags", **params)
 
     def _find_targets(self, address: str) -> dict[str, str]:
         """Return the network interfaces that currently receive the traffic for an address.
@@ -276,7 +334,7 @@ class JoinPlanner:
         # DescribeInstances omits the tags of network interfaces.
         id_filter = {"network-interface-id": sorted(by_id)}
         described = self.account.describe("network_interfaces", "NetworkInterfaces", id_filter)
-        interface_tags = {item["NetworkInterfaceId"]: get_tags(item) for item in described}
+        self.interface_tags = {item["NetworkInterfaceId"]: get_tags(item) for item in described}
         has_overlay_ip = any("/" in address or address.startswith("pl-") for address in addresses)
         for node in self.nodes:
             name = format_instance(node)
@@ -294,7 +352,7 @@ class JoinPlanner:
             # it.
             interface_tag = {} if interface is devices.get(0) else {TAG_INTERFACE: eni_id}
             self._plan_tags(name, {node["InstanceId"]: tags}, cluster_tag | interface_tag)
-            current_tags = {eni_id: interface_tags.get(eni_id, {})}
+            current_tags = {eni_id: self.interface_tags.get(eni_id, {})}
             self._plan_tags(f"its interface {eni_id}", current_tags, cluster_tag)
             # EC2 drops the traffic for an overlay IP while the source/destination check is on.
             if has_overlay_ip and interface.get("SourceDestCheck", True):
@@ -431,6 +489,7 @@ class JoinPlanner:
         # because it also verifies where the address's existing routes point.
         for declaration in declarations.values() or [current]:
             self._check_available(destination, declaration.get("cluster"), declaration.get("stack"))
+        self.overlay_tables.update(selected)
         self.resources[destination] = resource or self.resources.get(destination, "vip")
         updated = current | {
             "resource": self.resources[destination],

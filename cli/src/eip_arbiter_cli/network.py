@@ -9,6 +9,8 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from ipaddress import IPv4Address, IPv4Network, collapse_addresses
 
+from botocore.loaders import create_loader
+
 from eip_arbiter_cli.account import (
     TAG_INTERFACE,
     Account,
@@ -30,6 +32,8 @@ _TARGET_KEYS = (
     "LocalGatewayId", "VpcPeeringConnectionId", "CoreNetworkArn",
 )  # fmt: skip
 """The fields in which an IPv4 route can have its target. A VPC endpoint is in `GatewayId`."""
+_ARBITER_SERVICES = frozenset({"events", "dynamodb"})
+"""The services through which a node communicates with the arbiter."""
 _DOCTOR_TIMEOUT_SECONDS = 5
 """How long `doctor` waits for a response, because operators also run it while EC2 is down."""
 
@@ -199,7 +203,6 @@ def check_aws_access(
         A pair. The first element is True if the agents should send their reports to the arbiter's
         Lambda function URL in addition to EventBridge. The second element is the list of warnings.
     """
-    vpc_filter = {"vpc-id": sorted({node["VpcId"] for node in nodes})}
     use_function_url, warnings = True, []
     for node in nodes:
         table = _find_route_table(node, tables)
@@ -210,21 +213,11 @@ def check_aws_access(
         if _has_internet_access(node, table, floating_ips):
             continue
         try:
-            endpoints = account.describe("vpc_endpoints", "VpcEndpoints", vpc_filter)
+            endpoint_services = _find_endpoint_services(account, node, table)
         except AccessDeniedError as error:
             warnings.append(f"{not_checked}: {error}")
             continue
-        # Collect the services, such as "dynamodb", that the node can reach through a VPC endpoint.
-        # An interface endpoint counts only if it has private DNS. A gateway endpoint counts only if
-        # it is in the node's route table.
-        endpoint_services = {
-            endpoint.get("ServiceName", "").rpartition(".")[2]
-            for endpoint in endpoints
-            if endpoint["VpcId"] == node["VpcId"] and endpoint["State"].lower() == "available"
-            if endpoint.get("PrivateDnsEnabled")
-            or table["RouteTableId"] in endpoint.get("RouteTableIds", ())
-        }
-        if endpoint_services >= {"events", "dynamodb"}:
+        if endpoint_services >= _ARBITER_SERVICES:
             # This node depends on VPC endpoints, and AWS has none for function URLs.
             use_function_url = False
             continue
@@ -241,6 +234,67 @@ def check_aws_access(
     return use_function_url, warnings
 
 
+def check_ec2_access(
+    account: Account,
+    nodes: Sequence[Ec2Object],
+    tables: Sequence[Ec2Object],
+    floating_ips: Collection[str],
+) -> list[str]:
+    """Return a warning for each node that reaches the arbiter, but not EC2 for the fallback.
+
+    The arguments and the limits are those of `check_aws_access`, which warns about the nodes that
+    have no access to AWS or cannot be checked.
+    """
+    region, warnings = account.control_plane.region_name, []
+    for node in nodes:
+        table = _find_route_table(node, tables)
+        if table is None or _has_internet_access(node, table, floating_ips, use_ipv6=False):
+            continue
+        has_ipv6 = _has_internet_access(node, table, floating_ips)
+        if has_ipv6 and _has_dualstack_ec2(region):
+            continue
+        name, cause = format_instance(node), "it has no VPC endpoint for ec2"
+        if has_ipv6:
+            cause = f"it depends on IPv6, and EC2 has no known IPv6 endpoint in {region}"
+        try:
+            services = _find_endpoint_services(account, node, table)
+        except AccessDeniedError as error:
+            warnings += [f"Access to EC2 from {name} was not checked: {error}"] if has_ipv6 else []
+            continue
+        if "ec2" not in services and (has_ipv6 or services >= _ARBITER_SERVICES):
+            warnings.append(
+                f"The fallback cannot rely on reaching EC2 from {name}, because {cause}. "
+                "Add a VPC endpoint for ec2 with private DNS, or pass --no-fallback. "
+                "See 'Access to EC2' in docs/network.md."
+            )
+    return warnings
+
+
+def _has_dualstack_ec2(region: str) -> bool:
+    """Return True if botocore's endpoint data lists an EC2 endpoint with IPv6 in the region."""
+    for partition in create_loader().load_data("endpoints")["partitions"]:
+        endpoint = partition["services"].get("ec2", {}).get("endpoints", {}).get(region, {})
+        if any(variant["tags"] == ["dualstack"] for variant in endpoint.get("variants", ())):
+            return True
+    return False
+
+
+def _find_endpoint_services(account: Account, node: Ec2Object, table: Ec2Object) -> set[str]:
+    """Return the services, such as "dynamodb", that the node can reach through a VPC endpoint.
+
+    An interface endpoint counts only if it has private DNS. A gateway endpoint counts only if it is
+    in `table`, the node's route table.
+    """
+    endpoints = account.describe("vpc_endpoints", "VpcEndpoints", {"vpc-id": [node["VpcId"]]})
+    return {
+        endpoint.get("ServiceName", "").rpartition(".")[2]
+        for endpoint in endpoints
+        if endpoint["VpcId"] == node["VpcId"] and endpoint["State"].lower() == "available"
+        if endpoint.get("PrivateDnsEnabled")
+        or table["RouteTableId"] in endpoint.get("RouteTableIds", ())
+    }
+
+
 def _find_route_table(node: Ec2Object, tables: Sequence[Ec2Object]) -> Ec2Object | None:
     """Return the route table that applies to the subnet of a node or of a network interface.
 
@@ -255,12 +309,15 @@ def _find_route_table(node: Ec2Object, tables: Sequence[Ec2Object]) -> Ec2Object
     return by_subnet.get(node["SubnetId"], by_subnet.get("main"))
 
 
-def _has_internet_access(node: Ec2Object, table: Ec2Object, floating_ips: Collection[str]) -> bool:
+def _has_internet_access(
+    node: Ec2Object, table: Ec2Object, floating_ips: Collection[str], *, use_ipv6: bool = True
+) -> bool:
     """Return True if the node has an internet route that keeps working when an Elastic IP moves.
 
     `table` is the node's route table, and `floating_ips` are the Elastic IPs that move.
     """
     primary = index_interfaces(node)[0]
+    has_ipv6 = use_ipv6 and primary.get("Ipv6Addresses")
     association = primary.get("Association", {})
     public_ip = association.get("PublicIp")
     # A public IP survives a move only if it is an Elastic IP that is not a floating IP. An
@@ -272,7 +329,7 @@ def _has_internet_access(node: Ec2Object, table: Ec2Object, floating_ips: Collec
         block = route.get("DestinationCidrBlock")
         if route.get("NatGatewayId") and not (block and IPv4Network(block).is_private):
             return True
-        if route.get("DestinationIpv6CidrBlock") == "::/0" and primary.get("Ipv6Addresses"):
+        if route.get("DestinationIpv6CidrBlock") == "::/0" and has_ipv6:
             return True
         if route.get("DestinationCidrBlock") == "0.0.0.0/0":
             # Only an internet gateway requires a public IP. Other targets are assumed to work.

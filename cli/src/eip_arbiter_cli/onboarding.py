@@ -6,9 +6,10 @@ Elastic IP or an overlay IP. An overlay IP is a private address outside the VPC'
 tables direct to one node. Each address follows a Pacemaker resource, which is identified by its ID.
 
 `join` adds the tags, attaches the stack's node policy (the IAM policy that the agent needs) to the
-nodes' roles, and installs the agent. `join` never associates an address or changes a route. The
-tags describe the current location of each address, so the arbiter has nothing to move, whichever
-resource agent the cluster uses. `leave` removes the tags and the policy, and also moves nothing.
+nodes' roles, adds the fallback's policy (see `fallback`), and installs the agent. `join` never
+associates an address or changes a route. The tags describe the current location of each address, so
+the arbiter has nothing to move, whichever resource agent the cluster uses. `leave` removes the tags
+and the policies, and also moves nothing.
 
 The commands take a cluster's members and addresses from the arbiter. Tags are not a reliable record
 of either: anyone who may edit tags can add or remove them, and in a shared VPC, AWS hides the tags
@@ -25,7 +26,7 @@ from typing import Any
 
 import click
 
-from eip_arbiter_cli import installer, options
+from eip_arbiter_cli import fallback, installer, options
 from eip_arbiter_cli.account import (
     NAME_PATTERN,
     TAG_CLUSTER,
@@ -52,6 +53,11 @@ from eip_arbiter_cli.options import Context, global_options_and_context
 @click.option("--node", multiple=True, help="Instance ID of a node. Repeat for each node.")
 @click.option("--resource", multiple=True, help="Existing resource that each --address follows.")
 @click.option("--route-table", multiple=True, help="Route table to add the overlay IP to.")
+@click.option(
+    "--fallback/--no-fallback",
+    default=None,
+    help="Let the nodes move the addresses while the arbiter is down.",
+)
 @click.option("--paste", is_flag=True, help="Print an install command; skip Systems Manager.")
 @click.option(
     "--save",
@@ -66,6 +72,10 @@ def join(context: Context, /, cluster: str, **arguments: Any) -> None:
     Each address follows a Pacemaker resource: a primitive, a group or a clone. Name your service's
     resource with --resource or, if an agent such as awseip moves the address today, that agent's
     resource. The default is eip for an Elastic IP and vip for an overlay IP.
+
+    The fallback gives the nodes' IAM role permanent EC2 permissions. It is on by default for a new
+    cluster that has only Elastic IPs and shares no role with another cluster. Without an option, an
+    existing cluster keeps its setting.
 
     This command does not move any address. It authorizes only the cluster's members and the
     instances that you pass with --node.
@@ -84,7 +94,8 @@ def join(context: Context, /, cluster: str, **arguments: Any) -> None:
     account = Account(context, cluster)
     planner = JoinPlanner(account, _find_nodes(account, arguments["node"]))
     _check_nodes(account, planner.nodes)
-    planner.plan(list(zip_longest(addresses, resources)), arguments["route_table"])
+    pairs = list(zip_longest(addresses, resources))
+    planner.plan(pairs, arguments["route_table"], fallback_option=arguments["fallback"])
     is_set_up = _is_set_up(account.status, planner.resources.values())
     delivery = installer.Delivery(account, planner.nodes, arguments["save"])
     settings = planner.build_agent_settings()
@@ -188,7 +199,7 @@ def leave(context: Context, /, cluster: str, node: Sequence[str], yes: bool, **f
         if tags.get(TAG_CLUSTER) == cluster or (ip in registered and TAG_CLUSTER not in tags):
             account.check_stack(ip, tags.get(TAG_STACK))
             _plan_untag(account, [address["AllocationId"]], tags, ip)
-    notes = _plan_untag_route_tables(account) + _plan_release_nodes(account, nodes, {})
+    notes = _plan_untag_route_tables(account) + _plan_release_nodes(account, nodes, [], {})
     changes, message = [], f"Nothing to remove for {cluster}."
     if is_known:
         notes.append(f"  delete the arbiter's state for {cluster}, but keep its history")
@@ -203,7 +214,7 @@ def leave(context: Context, /, cluster: str, node: Sequence[str], yes: bool, **f
 @click.command()
 @click.argument("cluster", shell_complete=options.complete_cluster)
 @click.argument("node")
-@click.option("--state-only", is_flag=True, help="Keep the node's agent, tags and node policy.")
+@click.option("--state-only", is_flag=True, help="Keep the node's agent, tags and IAM policies.")
 @options.yes_option
 @options.reason_option
 @global_options_and_context
@@ -211,8 +222,8 @@ def remove_node(context: Context, /, cluster: str, node: str, **arguments: Any) 
     """Remove a node permanently, or undo a mistaken join.
 
     NODE is a Pacemaker node name or an instance ID. This command also removes the instance's agent
-    and tags, and the node policy unless another node needs it. With only the operator policy, pass
-    --state-only.
+    and tags, and its role's node policy and fallback policy unless another node needs them. With
+    only the operator policy, pass --state-only.
 
     \b
     Example:
@@ -245,7 +256,11 @@ def remove_node(context: Context, /, cluster: str, node: str, **arguments: Any) 
     if instances:
         uninstall = installer.Delivery(account, instances, None).uninstall
         account.changes.append((f"uninstall the agent from {instance_id}", uninstall))
-        notes = _plan_release_nodes(account, instances, {"attachment.instance-id": [instance_id]})
+        tagged = account.find_instances({f"tag:{TAG_CLUSTER}": [cluster]})
+        cluster_nodes = tagged + account.find_instances_by_id(registered)
+        remaining = [item for item in cluster_nodes if item["InstanceId"] != instance_id]
+        interface_filter = {"attachment.instance-id": [instance_id]}
+        notes = _plan_release_nodes(account, instances, remaining, interface_filter)
     # "silent" is absent if the node has never reported.
     if any(match.get("silent") is False for match in matches):
         notes.append(f"WARNING: {node} is still reporting. After its removal, it cannot take over.")
@@ -263,15 +278,21 @@ def _index_node_names(status: Mapping[str, Any]) -> dict[str, str]:
 
 
 def _plan_release_nodes(
-    account: Account, nodes: Sequence[Ec2Object], interface_filter: Mapping[str, Sequence[str]]
+    account: Account,
+    nodes: Sequence[Ec2Object],
+    remaining: Sequence[Ec2Object],
+    interface_filter: Mapping[str, Sequence[str]],
 ) -> list[str]:
-    """Plan to remove the node policy and the tags of `nodes`, and return notes for the user.
+    """Plan to remove the policies and the tags of `nodes`, and return notes for the user.
 
-    An instance that is now tagged for another cluster is not changed. `interface_filter` selects
-    which of the network interfaces with the cluster's tag lose their tags.
+    `remaining` are the nodes that stay in the cluster. An instance that is now tagged for another
+    cluster loses only this cluster's fallback policy. `interface_filter` selects which of the
+    network interfaces with the cluster's tag lose their tags.
     """
+    roles = [role for role in account.group_by_role(nodes) if role]
+    notes = fallback.plan_policy_removal(account, roles, account.group_by_role(remaining))
     nodes = [node for node in nodes if get_tags(node).get(TAG_CLUSTER) in (None, account.cluster)]
-    notes = _plan_detach_policy(account, nodes)
+    notes += _plan_detach_policy(account, nodes)
     filters = {f"tag:{TAG_CLUSTER}": [account.cluster], **interface_filter}
     for interface in account.describe("network_interfaces", "NetworkInterfaces", filters):
         _plan_untag(account, [interface["NetworkInterfaceId"]], get_tags(interface))
@@ -320,38 +341,20 @@ def _plan_untag_route_tables(account: Account) -> list[str]:
     return []
 
 
-def _find_other_nodes(account: Account, nodes: Sequence[Ec2Object]) -> list[Ec2Object]:
-    """Return the nodes of all clusters, except `nodes`.
-
-    A new node has a tag before the arbiter knows it, and a member can lose its tag. Both need the
-    node policy, so both count.
-    """
-    tagged = account.find_instances({"tag-key": [TAG_CLUSTER]})
-    clusters = [account.status, *account.control_plane.send("list", limit=10_000)["clusters"]]
-    known_ids = {instance_id for cluster in clusters for instance_id in _index_node_names(cluster)}
-    untagged = account.find_instances_by_id(known_ids - {item["InstanceId"] for item in tagged})
-    excluded_ids = {node["InstanceId"] for node in nodes}
-    return [item for item in tagged + untagged if item["InstanceId"] not in excluded_ids]
-
-
 def _plan_detach_policy(account: Account, nodes: Sequence[Ec2Object]) -> list[str]:
     """Plan to detach the node policy from the roles of `nodes`.
 
     If another node of any cluster uses the same role, the role keeps the policy. Return a note for
     the user about each role that keeps the policy.
     """
-
-    def index_by_role(instances: Sequence[Ec2Object]) -> dict[str, Ec2Object]:
-        """Return one instance for each role name, with one IAM call for each instance profile."""
-        by_profile = {item.get("IamInstanceProfile", {}).get("Arn"): item for item in instances}
-        return {account.get_role_name(instance): instance for instance in by_profile.values()}
-
-    roles = [role for role in index_by_role(nodes) if role and account.has_node_policy(role)]
-    other_roles = index_by_role(_find_other_nodes(account, nodes)) if roles else {}
+    roles = [
+        role for role in account.group_by_role(nodes) if role and account.has_node_policy(role)
+    ]
+    other_roles = account.group_by_role(account.find_other_nodes(nodes)) if roles else {}
     notes = []
     for role in roles:
         if role in other_roles:
-            name = format_instance(other_roles[role])
+            name = format_instance(other_roles[role][0])
             notes.append(f"  keep the node policy on the role {role}: {name} uses it")
         else:
             description = f"detach the stack's node policy from the role {role}"

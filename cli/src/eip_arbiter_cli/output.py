@@ -100,7 +100,7 @@ def render_clusters(response: Json, *, all_problems: bool = False) -> Renderable
 
 
 def render_status(response: Json, *, verbose: bool = False) -> RenderableType:
-    """Render a `status` response: the problems, a table of the nodes, and the timeline.
+    """Render a `status` response: the problems, the nodes, the fallback and the timeline.
 
     `verbose` adds a line of details for each node and for each address.
     """
@@ -114,9 +114,10 @@ def render_status(response: Json, *, verbose: bool = False) -> RenderableType:
         if verbose or not address["active_node"] or address["phase"] == "moving"
     ]
     details += map(_describe_node, response["nodes"]) if verbose else ()
+    details.append(response["fallback"]["message"])
     problems = _render_problems(response["problems"], "status")
     summary = problems or [Text(f"{response['message']}\n", style=SEVERITY_STYLES[None])]
-    footer = Text("".join(f"\n{line}" for line in details) + "\n") if details else Text()
+    footer = Text("".join(f"\n{line}" for line in details) + "\n")
     return Group(*summary, table, footer, _render_timeline(response["timeline"]))
 
 

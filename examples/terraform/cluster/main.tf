@@ -17,15 +17,16 @@ locals {
       id = node.instance_id
       tags = merge(
         local.cluster,
+        local.instance_arn_tags[name],
         { for option, value in node.options : "eip-arbiter:${option}" => value },
         { for resource, ip in node.private_ips : "eip-arbiter:private-ip:${resource}" => ip },
       )
     } },
-    # Only a node with several interfaces needs the tag on one of them.
+    # Without the fallback, only a node with several interfaces needs the tag on one of them.
     { for name, node in var.nodes : "interface ${name}" => {
-      id   = node.options["interface"]
-      tags = local.cluster
-    } if contains(keys(node.options), "interface") },
+      id   = contains(keys(node.options), "interface") ? node.options["interface"] : one(data.aws_network_interfaces.primary[name].ids)
+      tags = merge(local.cluster, local.instance_arn_tags[name])
+    } if local.has_fallback || contains(keys(node.options), "interface") },
     { for resource, address in var.addresses : "address ${resource}" => {
       id = address.allocation_id
       tags = merge(

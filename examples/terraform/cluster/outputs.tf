@@ -7,5 +7,6 @@ output "agent_conf" {
     table = ${var.arbiter.table_name}
     function_url = ${var.arbiter.function_url}
     resources = ${join(", ", concat(keys(var.addresses), keys(var.overlay_ips)))}
+    fallback = ${local.has_fallback ? "on" : "off"}
   CONF
 }

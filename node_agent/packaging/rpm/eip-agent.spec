@@ -25,7 +25,7 @@ Recommends: nftables
 %description
 This package contains the components of EIP Arbiter that run on cluster nodes:
 a daemon that reports the Pacemaker and Corosync state to the arbiter, and a
-Pacemaker alert agent. The nodes need no EC2 permissions.
+Pacemaker alert agent.
 
 %install
 cp -a %{staged}/. %{buildroot}/
@@ -81,7 +81,7 @@ fi
 
 %postun
 [ "$1" = 0 ] || exit 0
-rm -rf /run/eip-agent
+rm -rf /run/eip-agent /var/lib/eip-agent
 [ ! -d /run/systemd/system ] || systemctl daemon-reload
 
 %changelog

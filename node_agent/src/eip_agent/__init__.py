@@ -2,7 +2,8 @@
 
 Pacemaker decides where a service runs. The agent reports that to the arbiter, the service on AWS
 that makes the floating IP follow. No resource depends on the agent or on AWS, and the agent moves a
-service only for an operator. It imports only `eip_contract` and the standard library.
+service only for an operator. If the arbiter is down, the agent can move the IP itself. It imports
+only `eip_contract` and the standard library.
 
 All knowledge is in one immutable `Snapshot`. Pure functions derive everything else from it:
 
@@ -11,10 +12,11 @@ All knowledge is in one immutable `Snapshot`. Pure functions derive everything e
     report: What to report.
     failover_request: The progress of an operator's request to move the service to this node.
     changes: What to change in the cluster, and when that is safe.
+    fallback: Whether to move a floating IP without the arbiter.
     schedule: When each task is due.
 
-`tasks` connects these functions to the clients in `pacemaker`, `arbiter` and `aws`, and `daemon`
-runs the tasks. Only the `pacemaker` package knows Pacemaker and Corosync.
+`tasks` connects these functions to the clients in `pacemaker`, `arbiter`, `aws` and `storage`, and
+`daemon` runs the tasks. Only the `pacemaker` package knows Pacemaker and Corosync.
 
 Terms:
     followed resource: The resource whose node gets a floating IP.

@@ -103,12 +103,16 @@ def _update_preferences(snapshot: Snapshot) -> Iterator[Change]:
             # With fencing, partitions never merge, and an old preference could cause a failback.
             if service.preferred_node:
                 yield SetPreference(name, "")
-        elif (
-            service.preferred_node != node and snapshot.has_ip(name) and snapshot.is_status_current
-        ):
+        elif service.preferred_node != node and _is_ip_known_here(snapshot, name):
             is_leaving = any(move.target != node for move in service.moves)
             if node in service.active_on and not is_leaving:
                 yield SetPreference(name, node)
+
+
+def _is_ip_known_here(snapshot: Snapshot, name: str) -> bool:
+    """Return True if EC2 has just shown an IP here, or a responding arbiter has moved it here."""
+    is_located = snapshot.now - snapshot.get_fallback(name).located_at < DELIVERY_SECONDS
+    return is_located or (snapshot.has_ip(name) and snapshot.is_status_current)
 
 
 def _publish_instance_id(snapshot: Snapshot) -> Iterator[Change]:

@@ -44,6 +44,7 @@ _AWS_VARIABLES = {
     "AWS_EC2_METADATA_SERVICE_ENDPOINT": "metadata_endpoint",
     "AWS_ENDPOINT_URL_EVENTS": "endpoint_url_events",
     "AWS_ENDPOINT_URL_DYNAMODB": "endpoint_url_dynamodb",
+    "AWS_ENDPOINT_URL_EC2": "endpoint_url_ec2",
 }
 """Standard AWS environment variables, and the settings for which they provide a default."""
 
@@ -75,6 +76,7 @@ class Settings:
         endpoint_url: A URL for all AWS services. If empty, AWS's standard endpoints are used.
         endpoint_url_events: A URL for EventBridge, which overrides `endpoint_url`.
         endpoint_url_dynamodb: A URL for DynamoDB, which overrides `endpoint_url`.
+        endpoint_url_ec2: A URL for EC2, which overrides `endpoint_url`.
         domain: The domain of AWS's endpoints. If empty, it is read from IMDS.
         endpoints: Which standard endpoints to use: `auto`, `ipv4` or `dualstack`.
         proxy: An HTTP proxy for calls to AWS. It is never used for IMDS.
@@ -82,6 +84,8 @@ class Settings:
         resources: The followed resources, one for each floating IP.
         node_name: The node name to use until Pacemaker reports one. Defaults to the host name.
         run_dir: The directory for the alert pipe, the status file and temporary files.
+        state_dir: The directory for the data that the fallback needs after a reboot.
+        fallback: `on` if this node may move a floating IP to itself while the arbiter is down.
         metadata_endpoint: The URL of IMDS.
     """
 
@@ -92,6 +96,7 @@ class Settings:
     endpoint_url: str = _setting("", _URL.match, _EXPECTED_URL)
     endpoint_url_events: str = _setting("", _URL.match, _EXPECTED_URL)
     endpoint_url_dynamodb: str = _setting("", _URL.match, _EXPECTED_URL)
+    endpoint_url_ec2: str = _setting("", _URL.match, _EXPECTED_URL)
     domain: str = _setting("", _DOMAIN.match, "a domain such as amazonaws.com")
     endpoints: str = _setting("auto", _ENDPOINTS.__contains__, f"one of {', '.join(_ENDPOINTS)}")
     proxy: str = _setting("", _PROXY.match, "an http URL of the form http://host:port")
@@ -99,13 +104,21 @@ class Settings:
     resources: tuple[str, ...] = _setting(("eip",), NAME_PATTERN.match, _EXPECTED_NAME)
     node_name: str = _setting("", NAME_PATTERN.match, _EXPECTED_NAME)
     run_dir: str = _setting("/run/eip-agent", os.path.isabs, "an absolute path")
+    state_dir: str = _setting("/var/lib/eip-agent", os.path.isabs, "an absolute path")
+    fallback: str = _setting("off", ("on", "off").__contains__, "on or off")
     metadata_endpoint: str = _setting("http://169.254.169.254", _URL.match, _EXPECTED_URL)
+
+    @property
+    def has_fallback(self) -> bool:
+        """Whether the fallback is enabled."""
+        return self.fallback == "on"
 
     def get_endpoint_url(self, service: str) -> str:
         """Return the configured URL for an AWS service, or "" to use its standard endpoints."""
         url_by_service = {
             "events": self.endpoint_url_events,
             "dynamodb": self.endpoint_url_dynamodb,
+            "ec2": self.endpoint_url_ec2,
             "lambda": self.function_url,
         }
         return url_by_service.get(service, "") or self.endpoint_url
@@ -193,7 +206,7 @@ def _check_required(settings: Settings) -> Iterator[str]:
         yield "bus: required (the name or the ARN of the event bus)"
     if not settings.table:
         yield "table: required (the name of the DynamoDB table)"
-    for name in ("node_name", "run_dir", "metadata_endpoint"):
+    for name in ("node_name", "run_dir", "state_dir", "metadata_endpoint"):
         if not getattr(settings, name):
             yield f"{name}: must not be empty"
 

@@ -21,14 +21,16 @@ from typing import Callable, NoReturn
 from eip_agent import __version__, schedule
 from eip_agent.arbiter import AwsArbiterClient
 from eip_agent.aws.client import AwsClock, read_environment_credentials
+from eip_agent.aws.ec2 import Ec2Client
 from eip_agent.aws.http import AwsError
 from eip_agent.aws.imds import CredentialCache, Identity, ImdsClient
 from eip_agent.cluster import Cluster, ClusterManager
 from eip_agent.config import Settings, SettingsError
 from eip_agent.log import ERROR, INFO, WARNING, log
 from eip_agent.report import FAST_SECONDS, STEADY_SECONDS
-from eip_agent.snapshot import Snapshot, Task
+from eip_agent.snapshot import SavedState, Snapshot, Task
 from eip_agent.status import read_last_modes, write_startup_status, write_status
+from eip_agent.storage import FileStorage
 from eip_agent.tasks import Agent, Schedule, Store
 
 
@@ -73,16 +75,21 @@ def _build_agent(settings: Settings, manager: ClusterManager) -> Agent:
     credentials = CredentialCache(metadata, read_environment_credentials(), clock)
     with contextlib.suppress(AwsError):  # The metadata task retries, and logs the error.
         credentials.refresh()
+    storage = FileStorage(settings, identity.instance_id)
+    saved = storage.load() if settings.has_fallback else SavedState()
     initial = Snapshot(
         settings,
         identity,
         incarnation=clock.now_ms() // 1000,
         cluster=Cluster(settings.node_name),
         modes=read_last_modes(settings),
+        status=saved.status,
+        saved=saved,
     )
     store = Store(initial, threading.Condition(), time)
     arbiter = AwsArbiterClient(settings, identity, credentials, clock)
-    return Agent(store, manager, arbiter, metadata, credentials)
+    ec2 = Ec2Client(settings, credentials, clock)
+    return Agent(store, manager, arbiter, metadata, credentials, ec2, storage)
 
 
 def _wait_for_identity(settings: Settings, metadata: ImdsClient) -> Identity:

@@ -21,9 +21,10 @@ from typing import Any, Callable
 
 from eip_contract.state import ClusterStatus, get_private_ip
 
-from eip_agent import __version__
+from eip_agent import __version__, fallback
 from eip_agent.arbiter import AwsArbiterClient
 from eip_agent.aws.client import AwsClock, read_environment_credentials
+from eip_agent.aws.ec2 import Ec2, Ec2Client, check_access
 from eip_agent.aws.http import (
     AwsError,
     EndpointSelector,
@@ -45,6 +46,8 @@ SYSTEMD_DIRECTORY = "/run/systemd/system"
 _EXIT_STATUSES = {Level.FAILURE: 1, Level.WARNING: 2, Level.NOTE: 0, Level.OK: 0}
 _TIMEOUT_SECONDS = 5.0
 _HTTPS_PORT = 443
+_SERVICES = {"events": ("EventBridge", "report"), "ec2": ("EC2", "take it back")}
+"""The name of each AWS service whose route is checked, and what a node needs the service for."""
 _PREFIX_LIST = "pl-"
 """The start of the ID of a prefix list, whose overlay IPs only EC2 knows."""
 
@@ -141,8 +144,12 @@ def _run_aws_checks(settings: Settings) -> tuple[list[Finding], dict[str, str], 
         )
         return [*findings, Finding(Level.FAILURE, "Arbiter", message, remediation)], {}, {}
     findings += check_registration(settings, status, instance_id)
-    endpoint_ip = _find_eventbridge_ip(settings)
-    findings.append(check_route(status, instance_id, endpoint_ip, _find_source_ip(endpoint_ip)))
+    for service in ("events", "ec2") if settings.has_fallback else ("events",):
+        endpoint_ip = _find_endpoint_ip(service, settings)
+        source_ip = _find_source_ip(endpoint_ip)
+        findings.append(check_route(status, instance_id, endpoint_ip, source_ip, service))
+    ec2 = Ec2Client(settings, credentials, clock)
+    findings += _run_fallback_checks(settings, status, instance_id, ec2)
     ips = {name: each.ip for name, each in status.addresses.items() if name in settings.resources}
     node = status.node(instance_id)
     candidates = (*ips.values(), node.primary_private_ip, *(node.private_ips or ()))
@@ -153,9 +160,31 @@ def _run_aws_checks(settings: Settings) -> tuple[list[Finding], dict[str, str], 
     return findings, ips, {name: ip for name, ip in absent_ips.items() if ip}
 
 
-def _find_eventbridge_ip(settings: Settings) -> str:
-    """Return the IP at which EventBridge or the proxy responds, or "" if neither does."""
-    for endpoint in EndpointSelector("events", settings).order():
+def _run_fallback_checks(
+    settings: Settings, status: ClusterStatus, instance_id: str, ec2: Ec2
+) -> Iterator[Finding]:
+    check, remediation = "Fallback", "See FALLBACK. Run: man eip-agent"
+    if not settings.has_fallback:
+        message = "the fallback is disabled, so no IP can move while the arbiter is down"
+        yield Finding(Level.NOTE, check, message, remediation)
+        return
+    for name in settings.resources:
+        if problem := fallback.find_setup_problem(status, instance_id, name):
+            yield Finding(Level.FAILURE, check, problem, remediation)
+            continue
+        address = status.addresses[name]
+        try:
+            check_access(ec2, address, instance_id, status.node(instance_id))
+        except AwsError as error:
+            message = f"this node could not move {address.ip} to itself: {error}"
+            yield Finding(Level.FAILURE, check, message, remediation)
+        else:
+            yield Finding(Level.OK, check, f"EC2 would let this node move {address.ip} to itself")
+
+
+def _find_endpoint_ip(service: str, settings: Settings) -> str:
+    """Return the IP at which an AWS service or the proxy responds, or "" if neither does."""
+    for endpoint in EndpointSelector(service, settings).order():
         timeouts = _TIMEOUT_SECONDS, _TIMEOUT_SECONDS
         connection = HttpConnection(endpoint.url, *timeouts, endpoint.family, endpoint.proxy)
         with contextlib.suppress(AwsError):
@@ -248,29 +277,35 @@ def check_registration(
 
 
 def check_route(
-    status: ClusterStatus, instance_id: str, endpoint_ip: str, source_ip: str
+    status: ClusterStatus,
+    instance_id: str,
+    endpoint_ip: str,
+    source_ip: str,
+    service: str = "events",
 ) -> Finding:
-    """Check that this node would still reach EventBridge after an Elastic IP has moved away.
+    """Check that this node would still reach an AWS service after an Elastic IP has moved away.
 
     DynamoDB is not checked, because a node cannot tell whether it uses a gateway endpoint.
 
     Args:
         status: The cluster's state.
         instance_id: This instance's ID.
-        endpoint_ip: The IP at which EventBridge or the proxy has responded, or "" if neither has.
+        endpoint_ip: The IP at which the service or the proxy has responded, or "" if neither has.
         source_ip: The local IP from which this node connects to `endpoint_ip`.
+        service: A key of `_SERVICES`.
     """
+    title, purpose = _SERVICES[service]
     check, remediation = "Route to AWS", "See NETWORK ACCESS. Run: man eip-agent"
     if not endpoint_ip:
-        return Finding(Level.FAILURE, check, "EventBridge does not respond", remediation)
+        return Finding(Level.FAILURE, check, f"{title} does not respond", remediation)
     private_ips = status.node(instance_id).private_ips or ()
     is_public_ipv4 = ":" not in endpoint_ip and not is_vpc_address(endpoint_ip)
     for address in (each for each in status.addresses.values() if each.elastic_ip):
         if is_public_ipv4 and source_ip == get_private_ip(private_ips, address.private_ip_index):
             message = (
-                f"this node reaches EventBridge via the public IP of {source_ip}, to which "
-                f"{address.ip} maps. After that IP moves away, the node may be unable to report"
+                f"this node reaches {title} via the public IP of {source_ip}, to which "
+                f"{address.ip} maps. After that IP moves away, the node may be unable to {purpose}"
             )
             return Finding(Level.WARNING, check, message, remediation)
-    message = f"EventBridge responds at {endpoint_ip}, via a route that needs no floating IP"
+    message = f"{title} responds at {endpoint_ip}, via a route that needs no floating IP"
     return Finding(Level.OK, check, message)

@@ -6,10 +6,9 @@ scheduler's prediction only decides whether the move may begin. Only the arbiter
 
 from __future__ import annotations
 
-import re
-
 from eip_contract.report import RequestProgress
 from eip_contract.state import AddressStatus
+from eip_contract.validation import to_valid_text
 
 from eip_agent.cluster import BeginMove
 from eip_agent.snapshot import SETTLING_SECONDS, Condition, Snapshot
@@ -18,7 +17,6 @@ _CONFIRMATION_SECONDS = 10.0
 """If other resources keep the cluster busy, a move is done after the service has run this long."""
 _MAX_PREDICTION_AGE_SECONDS = 5.0
 """If the cluster keeps changing, how long a prediction remains usable after the next is due."""
-_MAX_DETAIL_LENGTH = 120
 
 
 def update_progress(snapshot: Snapshot) -> RequestProgress | None:
@@ -39,8 +37,7 @@ def update_progress(snapshot: Snapshot) -> RequestProgress | None:
     if has_ban or progress.state != "seen":
         progress = RequestProgress(progress.id, "moving")
     if reason := _find_failure(snapshot, request, progress):
-        printable = re.sub("[^ -~]", "?", reason)[:_MAX_DETAIL_LENGTH]
-        return RequestProgress(progress.id, "failed", printable)
+        return RequestProgress(progress.id, "failed", to_valid_text(reason))
     return progress
 
 

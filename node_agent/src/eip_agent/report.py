@@ -14,6 +14,7 @@ from eip_contract.report import (
 )
 from eip_contract.service import MAX_SERVICE_ENTRIES, ServiceStatus
 from eip_contract.state import SETTLED
+from eip_contract.validation import to_valid_text
 
 from eip_agent import __version__
 from eip_agent.cluster import Mode
@@ -88,13 +89,20 @@ def _build_report(snapshot: Snapshot) -> NodeReport:
         corosync_cluster=cluster.name,
         externally_managed=tuple(filter(snapshot.is_moved_externally, names)),
         fencing=dict(sorted(cluster.fencing.items())[:MAX_NODES]) if cluster.is_joined else {},
+        has_fallback=snapshot.settings.has_fallback,
+        fallback_error=_get_fallback_error(snapshot),
     )
 
 
 def _build_resource(snapshot: Snapshot, name: str) -> ResourceState:
     cluster, service, state = snapshot.cluster, snapshot.get_service(name), snapshot.get_state(name)
     for_ms = _to_ms(snapshot.get_age(Condition.STATE, name, state))
-    entry = ResourceState(state, for_ms, group=_find_group(snapshot, name))
+    entry = ResourceState(
+        state,
+        for_ms,
+        group=_find_group(snapshot, name),
+        fallback_moved_at_ms=snapshot.saved.moves.get(name, 0),
+    )
     if not cluster.is_joined:
         mode = snapshot.modes.get(name)
         return replace(
@@ -129,6 +137,11 @@ def _build_service(snapshot: Snapshot, name: str) -> ServiceStatus:
         is_recovering=is_interrupted and is_busy,
         is_disabled=service.mode is Mode.DISABLED,
     )
+
+
+def _get_fallback_error(snapshot: Snapshot) -> str:
+    error = snapshot.fallback_check.error if snapshot.settings.has_fallback else ""
+    return to_valid_text(error)
 
 
 def _find_group(snapshot: Snapshot, name: str) -> str:

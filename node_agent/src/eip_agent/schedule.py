@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 
+from eip_agent import fallback
 from eip_agent.changes import plan_changes
 from eip_agent.failover_request import is_prediction_current
 from eip_agent.report import (
@@ -29,6 +30,12 @@ _PREDICTION_SECONDS = 180.0
 """The interval between predictions for an unchanged cluster, whose rules can depend on the time."""
 _MAX_PREDICTION_SHARE = 0.1
 """The share of the time that predictions for the status may take. A large cluster needs seconds."""
+_LOOKUP_SECONDS = 5.0
+"""The interval between the fallback's lookups in EC2 while the arbiter is down."""
+_CHECK_SECONDS = 86_400.0
+"""The interval between checks of a working fallback. CloudTrail records each dry run as a write."""
+_MAX_CHECK_RETRY_SECONDS = 600.0
+"""The longest interval between checks of a failing fallback."""
 
 
 def schedule_report(snapshot: Snapshot) -> float:
@@ -102,3 +109,26 @@ def schedule_metadata(snapshot: Snapshot) -> float:
     )
     is_fast = is_changing or snapshot.errors[Task.METADATA]
     return snapshot.started_at[Task.METADATA] + (FAST_SECONDS if is_fast else STEADY_SECONDS)
+
+
+def schedule_fallback(snapshot: Snapshot) -> float:
+    """Return when the fallback must look up an IP, or check that it would work."""
+    lookups = (schedule_lookup(snapshot, name) for name in snapshot.addresses)
+    return min((*lookups, _schedule_fallback_check(snapshot)))
+
+
+def schedule_lookup(snapshot: Snapshot, name: str) -> float:
+    """Return when the fallback must look up a followed resource's IP, and move it if necessary."""
+    polled_at = snapshot.get_fallback(name).polled_at
+    return max(fallback.get_needed_at(snapshot, name), polled_at + _LOOKUP_SECONDS)
+
+
+def _schedule_fallback_check(snapshot: Snapshot) -> float:
+    check = snapshot.fallback_check
+    if fallback.is_check_outdated(snapshot):
+        return check.checked_at + FAST_SECONDS
+    if not check.error:
+        return check.checked_at + _CHECK_SECONDS
+    # The interval doubles with each failure. A new IAM policy takes effect after a few seconds.
+    failing_seconds = max(check.checked_at - check.failing_since, _LOOKUP_SECONDS)
+    return check.checked_at + min(failing_seconds, _MAX_CHECK_RETRY_SECONDS)

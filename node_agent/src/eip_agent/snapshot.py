@@ -50,6 +50,7 @@ class Task(enum.Enum):
     DYNAMODB = "dynamodb"
     EVENTBRIDGE = "eventbridge"
     FUNCTION_URL = "function_url"
+    FALLBACK = "fallback"
 
 
 class Condition(enum.Enum):
@@ -63,6 +64,7 @@ class Condition(enum.Enum):
     INTERRUPTED = "an enabled service runs on no member: (resource)"
     CLAIM = "this node claims an IP in an unchanged situation: (resource, holder, lost peers)"
     SETTLED = "EC2 has moved an IP to this node: (resource, term)"
+    UNFINISHED = "an IP is granted to this node, but EC2 has not confirmed the move: (resource)"
     UNCONFIRMED = "this node has sent a newer report than the arbiter has: (the arbiter's number)"
     REQUEST = "a failover request to this node is pending: (request ID)"
     MOVE = "the ban of a move exists: (request ID)"
@@ -124,6 +126,75 @@ class FailureSeries(NamedTuple):
 
 
 @dataclass(frozen=True)
+class SavedState:
+    """What the fallback must still know after a reboot.
+
+    Attributes:
+        status: The cluster's IPs and instances. It has no grants and no reports, because they would
+            be out of date.
+        moves: When this node last moved each IP to itself, by resource, in milliseconds since the
+            epoch. A move is listed until the arbiter has recorded it.
+    """
+
+    status: ClusterStatus = field(default_factory=lambda: ClusterStatus(0, {}, {}))
+    moves: Mapping[str, int] = field(default_factory=dict)
+
+
+class Rival(NamedTuple):
+    """An unreachable node that has a floating IP, and was alive after the loss of contact.
+
+    Attributes:
+        instance_id: The node's instance ID.
+        expires_at: Until when the fallback leaves the IP to that node.
+    """
+
+    instance_id: str
+    expires_at: float
+
+
+@dataclass(frozen=True)
+class FallbackState:
+    """What the fallback knows about one floating IP.
+
+    Attributes:
+        has_ip: Whether the IP was last known to be here, and the resource has run here ever since.
+        rival: The node to which the fallback leaves the IP, if there is any.
+        location: The interfaces on which the last lookup found the IP instead, or None if unknown.
+        polled_at: When the last lookup or move ended.
+        located_at: When EC2 last showed the IP here, unless it has shown another location since.
+        isolated_until: Until when the arbiter's silence may be due to this node's own network.
+        attempted_at_ms: When a move with an unknown result began, by AWS's clock, or 0.
+    """
+
+    has_ip: bool = False
+    rival: Rival | None = None
+    location: frozenset[str] | None = None
+    polled_at: float = NEVER
+    located_at: float = NEVER
+    isolated_until: float = NEVER
+    attempted_at_ms: int = 0
+
+
+@dataclass(frozen=True)
+class FallbackCheck:
+    """The last check of whether the fallback would work.
+
+    Attributes:
+        error: Why the fallback is not known to work, or "" if the check has passed.
+        checked_at: When the check ended.
+        failing_since: If there is an error, when the check first failed with the same inputs.
+        saved: The state that the check saved and tested.
+        public_ips: This node's public IPs at that time.
+    """
+
+    error: str = "the first check has not finished"
+    checked_at: float = NEVER
+    failing_since: float = NEVER
+    saved: SavedState | None = None
+    public_ips: tuple[str, ...] | None = None
+
+
+@dataclass(frozen=True)
 class Snapshot:
     """The agent's knowledge at one moment.
 
@@ -148,10 +219,13 @@ class Snapshot:
         progress: The progress of the failover request to this node.
         pending_changes: When each change that is still needed was first planned.
         applied_changes: The changes that were made during the current failover request.
-        status: The arbiter's last known state.
+        status: The arbiter's last known state. Until the first read, it is `saved.status`.
         status_read_at: When the call that returned `status` began.
         confirmed: This node's newest report that reached the arbiter in time, if there is any.
         public_ips: The public IPs in instance metadata, or None if they are unknown.
+        fallback: The fallback's knowledge, by resource.
+        fallback_check: The last check of the fallback.
+        saved: What the fallback must still know after a reboot.
         outgoing: The newest report.
         sent: The newest report that each transport has tried to send, or need not send.
         started_at: When each task last began to run.
@@ -181,6 +255,9 @@ class Snapshot:
     status_read_at: float = NEVER
     confirmed: ReportNumber | None = None
     public_ips: tuple[str, ...] | None = None
+    fallback: Mapping[str, FallbackState] = field(default_factory=dict)
+    fallback_check: FallbackCheck = field(default_factory=FallbackCheck)
+    saved: SavedState = field(default_factory=SavedState)
     outgoing: Outgoing | None = None
     sent: Mapping[Task, ReportNumber] = field(default_factory=dict)
     started_at: Mapping[Task, float] = field(default_factory=lambda: dict.fromkeys(Task, NEVER))
@@ -201,6 +278,10 @@ class Snapshot:
     def get_state(self, name: str) -> str:
         """Return the state to report for a followed resource: one of `report.RESOURCE_STATES`."""
         return self.local_states.get(name, "unknown")
+
+    def get_fallback(self, name: str) -> FallbackState:
+        """Return what the fallback knows about a followed resource's IP."""
+        return self.fallback.get(name, FallbackState())
 
     def get_instance(self, name: str, node: str) -> ServiceInstance:
         """Return a service's state on a member.
@@ -326,20 +407,27 @@ def _list_conditions(snapshot: Snapshot) -> Iterator[tuple[Hashable, ...]]:
     yield from ((Condition.MOVE, move.request_id) for move in cluster.moves)
     for name in snapshot.claims:
         yield Condition.CLAIM, name, snapshot.get_holder(name), lost
-    for name in filter(snapshot.has_ip, snapshot.addresses):
-        yield Condition.SETTLED, name, snapshot.addresses[name].term
+    yield from _list_arbiter_conditions(snapshot)
     for name in snapshot.settings.resources:
         yield Condition.STATE, name, snapshot.get_state(name)
         if cluster.is_joined:
             yield from _list_service_conditions(snapshot, name)
     if not cluster.is_in_transition:
         yield (Condition.QUIET,)
-    if snapshot.confirmed and snapshot.outgoing and snapshot.confirmed < snapshot.outgoing.number:
+    if snapshot.is_dc_idle:
+        yield Condition.IDLE, snapshot.progress
+
+
+def _list_arbiter_conditions(snapshot: Snapshot) -> Iterator[tuple[Hashable, ...]]:
+    for name in filter(snapshot.is_holder, snapshot.addresses):
+        if snapshot.has_ip(name):
+            yield Condition.SETTLED, name, snapshot.addresses[name].term
+        else:
+            yield Condition.UNFINISHED, name
+    if snapshot.outgoing and (snapshot.confirmed or (0, 0)) < snapshot.outgoing.number:
         yield Condition.UNCONFIRMED, snapshot.confirmed
     if snapshot.request:
         yield Condition.REQUEST, snapshot.request.request_id
-    if snapshot.is_dc_idle:
-        yield Condition.IDLE, snapshot.progress
 
 
 def _list_service_conditions(snapshot: Snapshot, name: str) -> Iterator[tuple[Hashable, ...]]:

@@ -17,7 +17,7 @@ from typing import Any
 from eip_contract.state import SETTLED
 from eip_contract.validation import PARSE_ERRORS
 
-from eip_agent import __version__
+from eip_agent import __version__, fallback
 from eip_agent.cluster import Mode
 from eip_agent.config import Settings
 from eip_agent.report import STEADY_SECONDS
@@ -68,6 +68,8 @@ def _describe(snapshot: Snapshot, name: str) -> dict[str, Any]:
         "ip": address and address.ip,
         "active_node": snapshot.status.node(snapshot.get_holder(name)).name or None,
         "is_ip_moving": bool(address and address.phase != SETTLED),
+        "is_location_current": snapshot.is_status_current,
+        "fallback_objection": fallback.find_objection(snapshot, name),
     }
 
 
@@ -81,6 +83,8 @@ def _list_problems(snapshot: Snapshot) -> Iterator[str]:
         yield "the arbiter has not confirmed a report from this instance"
     elif snapshot.silence_seconds >= DELIVERY_SECONDS:
         yield f"the arbiter has confirmed no report for {snapshot.silence_seconds:.0f} s"
+    if snapshot.settings.has_fallback and snapshot.fallback_check.error:
+        yield f"the fallback is not known to work: {snapshot.fallback_check.error}"
     for name in snapshot.settings.resources:
         if cluster.is_joined and (error := snapshot.get_service(name).error):
             yield error
@@ -157,8 +161,13 @@ def _format(document: dict[str, Any]) -> Iterator[str]:
         location = "The IP's location is unknown."
         if each["active_node"]:
             verb = "is moving to" if each["is_ip_moving"] else "is assigned to"
+            verb = verb if each["is_location_current"] else "was last assigned by the arbiter to"
             location = f"{each['ip']} {verb} {each['active_node']}."
         yield f"{name}: the service's state on this node is {each['service_state']}. {location}"
+        if objection := each["fallback_objection"]:
+            yield f"  This node is not moving the IP itself, because {objection}."
+        else:
+            yield "  This node is moving the IP itself, because the arbiter is not doing so."
     yield from (f"Problem: {problem}" for problem in document["problems"])
     if document["problems"]:
         yield "Run: eip-agent doctor"

@@ -14,8 +14,9 @@ from typing import Any, Callable, Protocol
 
 from eip_contract.state import ClusterStatus
 
-from eip_agent import schedule
+from eip_agent import fallback, schedule
 from eip_agent.arbiter import ArbiterClient
+from eip_agent.aws.ec2 import Ec2, check_access
 from eip_agent.aws.http import AwsError
 from eip_agent.aws.imds import CredentialCache, InstanceMetadata
 from eip_agent.changes import is_safe, plan_changes
@@ -33,6 +34,7 @@ from eip_agent.snapshot import (
     record_status,
     track,
 )
+from eip_agent.storage import Storage
 
 Schedule = Callable[[Snapshot], float]
 _TRANSPORTS = (Task.EVENTBRIDGE, Task.FUNCTION_URL)
@@ -59,7 +61,7 @@ class Store:
         with self._changed:
             now, unix_time = self._clock.monotonic(), self._clock.time()
             snapshot = function(replace(self.snapshot, now=now, unix_time=unix_time))
-            self.snapshot = advance(snapshot, now, unix_time)
+            self.snapshot = fallback.observe(self.snapshot, advance(snapshot, now, unix_time))
             self._changed.notify_all()
             return self.snapshot
 
@@ -87,6 +89,8 @@ class Agent:
     arbiter: ArbiterClient
     metadata: InstanceMetadata
     credentials: CredentialCache
+    ec2: Ec2
+    storage: Storage
 
     def list_schedules(self) -> dict[Task, Schedule]:
         """Return the tasks for `run`, each with the function that determines when it is due."""
@@ -99,6 +103,8 @@ class Agent:
         }
         if self.store.snapshot.settings.function_url:
             schedules[Task.FUNCTION_URL] = partial(schedule.schedule_send, Task.FUNCTION_URL)
+        if self.store.snapshot.settings.has_fallback:
+            schedules[Task.FALLBACK] = schedule.schedule_fallback
         return schedules
 
     def report(self) -> None:
@@ -116,6 +122,7 @@ class Agent:
                 unreachable=[suspect.node_name for suspect in report.suspects],
                 claims=report.pending_claims,
                 request=report.request and asdict(report.request),
+                fallback=fallback.list_objections(snapshot),
             )
 
     def run(self, task: Task) -> None:
@@ -125,6 +132,7 @@ class Agent:
             Task.SCHEDULER: self._predict,
             Task.METADATA: self._read_metadata,
             Task.DYNAMODB: self._read_status,
+            Task.FALLBACK: self._run_fallback,
         }.get(task, partial(self._send, task))
         before = self.store.apply(lambda s: replace(s, started_at={**s.started_at, task: s.now}))
         self._run_step(task, step, before)
@@ -242,6 +250,62 @@ class Agent:
             public_ips = self.metadata.public_ips()
             if public_ips != before.public_ips:
                 self.arbiter.close_ipv4_connections()
+                self.ec2.close_ipv4_connections()
         finally:
             self.store.update(public_ips=public_ips)
             self.credentials.refresh()
+
+    def _run_fallback(self, before: Snapshot) -> None:
+        """Apply the fallback's rule to the IP that has waited longest. If none is due, check."""
+        due = sorted((schedule.schedule_lookup(before, name), name) for name in before.addresses)
+        if not due or due[0][0] > before.now:
+            self._check_fallback(before)
+            return
+        _, name = due[0]
+        try:
+            location = self.ec2.locate(before.addresses[name])
+        except Exception as error:
+            if isinstance(error, AwsError) and error.has_response:
+                self._apply_fallback(name, None)  # A failover must not depend on the lookup.
+            else:
+                self.store.apply(lambda s: fallback.record_isolation(s, name))
+            raise
+        self._apply_fallback(name, location)
+        objection = fallback.find_objection(self.store.snapshot, name)
+        if objection != fallback.find_objection(before, name):
+            log(INFO, "The fallback leaves the IP in place", resource=name, reason=objection)
+
+    def _apply_fallback(self, name: str, location: frozenset[str] | None) -> None:
+        snapshot = self.store.apply(lambda s: fallback.record_location(s, name, location))
+        if (rival := fallback.find_rival(snapshot, name)) and not self.ec2.is_running(rival):
+            snapshot = self.store.apply(lambda s: fallback.record_stopped_rival(s, name))
+        if fallback.find_objection(snapshot, name):
+            return
+        address = snapshot.addresses[name]
+        log(WARNING, "Moving the floating IP without the arbiter", resource=name, ip=address.ip)
+        at_ms = self.ec2.now_ms()
+        self.store.apply(lambda s: fallback.record_attempt(s, name, at_ms))
+        self.ec2.move(address, snapshot.status.node(snapshot.identity.instance_id))
+        self.store.apply(lambda s: fallback.record_arrival(s, name, at_ms))
+
+    def _check_fallback(self, before: Snapshot) -> None:
+        """Save the fallback's state, and test its route to EC2 and its permissions."""
+        error = "the check has failed unexpectedly"
+        try:
+            self.storage.save(before.saved)
+            error = self._test_fallback(before)
+        except (AwsError, OSError) as exception:
+            error = str(exception) or type(exception).__name__
+        finally:
+            self.store.apply(lambda s: fallback.record_check(s, before, error))
+        if error != before.fallback_check.error:
+            log(INFO, "Checked the fallback", is_ready=not error, reason=error)
+
+    def _test_fallback(self, before: Snapshot) -> str:
+        """Return the first setup problem, or "". Raise `AwsError` if a call to EC2 fails."""
+        status, own_id = before.saved.status, before.identity.instance_id
+        for name in before.settings.resources:
+            if problem := fallback.find_setup_problem(status, own_id, name):
+                return problem
+            check_access(self.ec2, status.addresses[name], own_id, status.node(own_id))
+        return ""

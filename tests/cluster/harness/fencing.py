@@ -12,6 +12,8 @@ FENCE_AGENT = Path("/usr/sbin/fence_aws")
 _ORIGINAL = "/usr/local/lib/fence_aws"
 # Debian 12's boto3 ignores AWS_ENDPOINT_URL, so a launcher sets the endpoint. The launcher also
 # serves the metadata from a file, because importing boto3 can exceed Pacemaker's timeout for it.
+# fence_aws runs as an IAM user. In the nodes' role, its ec2:DescribeInstances would hide the lack
+# of that permission in the fallback's policy.
 _LAUNCHER = """#!/usr/bin/python3
 import functools, io, os, runpy, sys
 
@@ -20,7 +22,7 @@ if "metadata" in request + " ".join(sys.argv):
     print(open("{original}.xml").read())
     sys.exit()
 sys.stdin = io.StringIO(request)
-os.environ["AWS_METADATA_SERVICE_TIMEOUT"] = "10"
+os.environ.update(AWS_ACCESS_KEY_ID="{key}", AWS_SECRET_ACCESS_KEY="{secret}")
 
 import boto3
 
@@ -71,7 +73,10 @@ class Fencing:
         cluster = self._cluster
         cluster.install(_ORIGINAL, FENCE_AGENT)
         cluster.install(f"{_ORIGINAL}.xml", cluster.shell("n1", f"{_ORIGINAL} -o metadata"))
-        launcher = _LAUNCHER.format(original=_ORIGINAL, endpoint_url=self._aws.endpoint_url)
+        key, secret = self._aws.credentials("fence_aws")
+        launcher = _LAUNCHER.format(
+            original=_ORIGINAL, endpoint_url=self._aws.endpoint_url, key=key, secret=secret
+        )
         cluster.install(str(FENCE_AGENT), launcher, 0o755)
         hosts = ";".join(map(":".join, self._instance_ids.items()))
         cluster.shell(

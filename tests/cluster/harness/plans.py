@@ -13,7 +13,7 @@ from enum import Enum, auto
 
 from tests.cluster.harness.alert_checks import ALERT_CHECKS, OUTAGE_CHECKS, STATUS_CHECKS
 from tests.cluster.harness.checks import UPPER_LIMITS, Limits
-from tests.cluster.harness.variants import VARIANTS
+from tests.cluster.harness.variants import VARIANTS, Variant
 
 CRASHES = ("stop", "power_loss", "reboot", "freeze", "kill_corosync", "kill_pacemaker")
 PARTITIONS = ("partition", "loss_in", "loss_out")
@@ -21,6 +21,7 @@ AWS_FAULTS = (
     *("aws_refused", "aws_blackhole", "aws_blackhole_all", "aws_errors", "aws_throttles"),
     *("ec2_errors", "events_lost", "events_late"),
 )
+ARBITER_OUTAGES = ("lambda_errors", "dynamodb_errors")
 AGENT_FAULTS = (
     *("kill_agent", "freeze_agent", "metadata_refused", "metadata_hangs"),
     *("crm_mon_hangs", "crm_mon_fails", "crm_mon_not_connected", "acl_on"),
@@ -53,6 +54,8 @@ class Shape(Enum):
     PARTITION = auto()
     CRASH_AND_DISTURBANCE = auto()
     PARTITION_AND_DISTURBANCE = auto()
+    CRASH_WITHOUT_ARBITER = auto()
+    PARTITION_WITHOUT_ARBITER = auto()
 
 
 FULL_CYCLE = len(TAKEOVER_SECONDS) * len(Shape)
@@ -102,7 +105,9 @@ class Plan:
         survives = variant.has_fencing or self.variant in ("reference", "web")
         if main_fault.kind in PARTITIONS and survives and not disturbances:
             return Limits(fenced_nodes=fenced_nodes)
-        delay_seconds = sum(fault.seconds + _RETRY_SECONDS for fault in disturbances)
+        # The fallback does not wait for the end of the arbiter's outage.
+        delays = [fault for fault in disturbances if fault.kind not in ARBITER_OUTAGES]
+        delay_seconds = sum(fault.seconds + _RETRY_SECONDS for fault in delays)
         if main_fault.kind in PARTITIONS:
             delay_seconds += main_fault.seconds
         return Limits(
@@ -122,6 +127,8 @@ def draw_plan(seed: int) -> Plan:
     aws_faults = AWS_FAULTS + (ROUTE_FAULTS if variant.has_overlay_ip else ())
     if shape is Shape.DISTURBANCE:
         return Plan(name, (_draw_fault(rng, aws_faults + AGENT_FAULTS),))
+    if shape in (Shape.CRASH_WITHOUT_ARBITER, Shape.PARTITION_WITHOUT_ARBITER):
+        return Plan(name, _draw_faults_without_arbiter(rng, shape, variant))
     is_partition = shape in (Shape.PARTITION, Shape.PARTITION_AND_DISTURBANCE)
     if variant.has_fencing:
         # Fencing needs EC2, and it can power off a node before a fault inside that node has ended.
@@ -141,6 +148,18 @@ def list_unevaluated_checks(evaluated_by_run: Iterable[set[str]]) -> list[str]:
     """Return the checks that had nothing to check in any run, and therefore could not fail."""
     required = {"no_gap", *UPPER_LIMITS, *STATUS_CHECKS, *OUTAGE_CHECKS, *ALERT_CHECKS}
     return sorted(required.difference(*evaluated_by_run))
+
+
+def _draw_faults_without_arbiter(
+    rng: random.Random, shape: Shape, variant: Variant
+) -> tuple[Fault, Fault]:
+    """Return an outage that ends before, during or after the reaction to the second fault."""
+    is_partition = shape is Shape.PARTITION_WITHOUT_ARBITER
+    kinds: tuple[str, ...] = PARTITIONS if is_partition else CRASHES
+    if variant.has_fencing:
+        kinds = ("partition" if is_partition else "power_loss",)
+    outage = Fault(rng.choice(ARBITER_OUTAGES), True, 0, round(rng.uniform(10, 50), 1))
+    return outage, _draw_fault(rng, kinds, at=rng.uniform(0, 10))
 
 
 def _draw_fault(rng: random.Random, kinds: tuple[str, ...], at: float = 0) -> Fault:

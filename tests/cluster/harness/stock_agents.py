@@ -12,6 +12,9 @@ from tests.cluster.harness import IP_RESOURCE
 from tools.lab.cluster.network import AWS_INTERFACE
 from tools.lab.environment import Environment
 
+POLICY_NAME = "stock-agent"
+"""The inline policy of the nodes' role that allows the stock agent's EC2 calls."""
+_ADDRESS_ACTIONS = ("ec2:AssociateAddress", "ec2:DescribeAddresses", "ec2:DisassociateAddress")
 _FOLDER = "/etc/stock-agent"
 _FAKE_EIP_AGENT = r"""#!/bin/sh
 ec2() {{
@@ -49,6 +52,7 @@ esac
 
 def _prepare_awseip(environment: Environment) -> str:
     address = environment.world.addresses[IP_RESOURCE]
+    environment.world.allow_actions(POLICY_NAME, *_ADDRESS_ACTIONS, "ec2:DescribeInstances")
     # By default, awseip sleeps for 3 s after each change, which would make comparisons unfair.
     return (
         f"ocf:heartbeat:awseip awscli={_install_aws_cli(environment)} api_delay=0"
@@ -58,6 +62,7 @@ def _prepare_awseip(environment: Environment) -> str:
 
 def _prepare_aws_vpc_move_ip(environment: Environment) -> str:
     overlay = environment.world.overlays[IP_RESOURCE]
+    environment.world.allow_actions(POLICY_NAME, "ec2:DescribeRouteTables", "ec2:ReplaceRoute")
     return (
         f"ocf:heartbeat:aws-vpc-move-ip awscli={_install_aws_cli(environment)} ip={overlay.ip}"
         f" routing_table={','.join(overlay.tables)} interface={AWS_INTERFACE}"
@@ -67,6 +72,7 @@ def _prepare_aws_vpc_move_ip(environment: Environment) -> str:
 
 def _prepare_fake_eip(environment: Environment) -> str:
     aws = environment.aws
+    environment.world.allow_actions(POLICY_NAME, *_ADDRESS_ACTIONS)
     for name, node in environment.world.nodes.items():
         script = _FAKE_EIP_AGENT.format(
             region=aws.region,

@@ -70,6 +70,7 @@ class Variant:
         defaults: The resource defaults that differ from the reference setup.
         layout: How the nodes reach AWS, as a key of the emulator's `LAYOUTS`.
         has_fencing: True if the cluster uses `fence_aws`.
+        has_fallback: True if the nodes may move the IP themselves while the arbiter is down.
         has_overlay_ip: True for an overlay IP, and False for an Elastic IP.
         followed_resource: The resource that the IP follows. If this is `IP_RESOURCE`, the cluster
             has a resource for the IP, as after a migration. A stock agent always has that ID.
@@ -87,6 +88,7 @@ class Variant:
     defaults: Mapping[str, str] = field(default_factory=dict)
     layout: str = "dual-stack"
     has_fencing: bool = False
+    has_fallback: bool = True
     has_overlay_ip: bool = False
     followed_resource: str = IP_RESOURCE
     has_private_ip_resource: bool = False
@@ -112,6 +114,7 @@ _SLOW_GROUP = Variant(
 VARIANTS: Mapping[str, Variant] = {
     "reference": Variant(UnmanagedNginx),
     "web": _WEB,
+    "no-fallback": replace(_WEB, has_fallback=False),
     "postgres": _Fenced(
         Postgres,
         defaults={"resource-stickiness": "10", "migration-threshold": "5"},  # As in PAF's guides.
@@ -215,7 +218,13 @@ def _configure(cluster: Cluster, variant: Variant, case: Case) -> None:
     else:
         if variant.followed_resource == IP_RESOURCE:
             _add_ip_resources(cluster, variant)
-        install_agents(cluster.environment, resources=" ".join(cluster.world.resources))
+        if variant.has_fallback:
+            cluster.world.enable_fallback()
+        install_agents(
+            cluster.environment,
+            resources=" ".join(cluster.world.resources),
+            fallback="on" if variant.has_fallback else "off",
+        )
         cluster.run_setup(cluster.nodes[0])
     if case.migrates_from:
         _remove_traces_of_arbiter(cluster.environment)

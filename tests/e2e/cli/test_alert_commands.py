@@ -30,7 +30,7 @@ class OnCall:
     def wait_for_email(self, prefix: str, send_reports: Callable[[], None]) -> Email:
         """Simulate minutes until an email arrives whose subject has the prefix."""
         for _ in range(6):
-            self.cluster.local.wait(60)
+            self.cluster.local.wait_while_reporting(self.cluster, self.cluster.instance("n1"), 60)
             send_reports()
             self.reconciler.run()
             for email in self.mailbox.receive():

@@ -94,7 +94,7 @@ class TestQueries:
         response = web.call_api("status")
         response["nodes"][0]["silent"] = True
         output.print_view(output.render_status(response, verbose=True))
-        _, n1, n2 = capsys.readouterr().out.split("\n\n")[-2].splitlines()
+        _, n1, n2, _ = capsys.readouterr().out.split("\n\n")[-2].splitlines()
         assert "unknown, last online" in n1
         assert "n1, n2" not in n1, "the current membership of a silent node is unknown"
         assert "n1, n2" in n2
@@ -105,7 +105,8 @@ class TestQueries:
         service = ServiceStatus((ServiceInstance("n1"),), ("n1",), ("eip", "nginx"))
         resources = {"eip": ResourceState("started", 0, could_run=True, service=service)}
         web.send(web.runs("n1", resources=resources, next_report_within_ms=60_000))
-        _, table, _ = run("status", web.id).out.split("\n\n")
+        _, table, fallback, _ = run("status", web.id).out.split("\n\n")
+        assert fallback.startswith("The cluster has no fallback")
         assert [re.split(r"  +", row)[2:5] for row in table.splitlines()] == [
             ["ROLE", "ADDRESS", "SERVICE"],
             ["active", web.public_ip, "running: nginx, eip"],

@@ -155,7 +155,7 @@ def test_remove_node_uninstalls_a_reporting_node_and_keeps_what_the_active_node_
     web.local.deliver(web.stands_by("n2"), 60)
     web.world.tag("n1", "eip-arbiter:cluster", None)
     assert run("remove-node", web.id, "n2", "-y").status == ExitCode.OK
-    assert set(read_setup(web)) == {"n1-interface", "eip", "policy"}
+    assert set(read_setup(web)) == {"n1", "n1-interface", "eip", "policy"}
     assert (tmp_path / "last-call").read_text() == "-r eip-agent\n"
     assert set(web.snapshot.nodes) == {web.instance("n1")}
 

@@ -37,6 +37,7 @@ WRITE_PREFIXES = (
     "Associate",
     "Disassociate",
     "Replace",
+    "PutRole",
 )
 
 
@@ -210,7 +211,7 @@ def test_later_join_adds_a_node_or_renames_a_resource(run: Run, new_cluster: New
     assert "n3" not in read_setup(three)
     register_nodes(three)
     response = run("join", three.id, "--node", three.instance("n3"), "--yes", "--json").response
-    assert (len(response["changes"]), len(response["by_hand"])) == (2, 3)
+    assert (len(response["changes"]), len(response["by_hand"])) == (3, 3)
     three.local.deliver(three.stands_by("n3"))
     allocation = three.world.addresses["eip"].allocation_id
     result = run(
@@ -417,6 +418,8 @@ def test_join_warns_until_nodes_can_reach_aws_without_the_floating_ip(
     assert "Add IPv6" in check_connectivity()[0]
     private = {"VpcEndpointType": "Interface", "PrivateDnsEnabled": True, "SubnetIds": [subnet]}
     ec2(web).create_vpc_endpoint(VpcId=vpc, ServiceName=f"{service}.events", **private)
+    assert check_connectivity()[0].count("it has no VPC endpoint for ec2") == 2
+    ec2(web).create_vpc_endpoint(VpcId=vpc, ServiceName=f"{service}.ec2", **private)
     assert check_connectivity() == ("", False)
     nat = ec2(web).create_nat_gateway(SubnetId=subnet)["NatGateway"]["NatGatewayId"]
     ec2(web).delete_route(**default)

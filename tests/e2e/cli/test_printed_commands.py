@@ -44,7 +44,8 @@ class AlertChannels:
         arbiter = replace(local.arbiter, notifier=local.build_notifier(self.aws))
         reconciler = replace(LocalReconciler(local, cluster).reconciler, arbiter=arbiter)
         for _ in range(3):
-            local.deliver(cluster.runs("n1", next_report_within_ms=30_000, **n1_fields), 60)
+            local.wait_while_reporting(cluster, cluster.instance("n1"), 60)
+            local.deliver(cluster.runs("n1", next_report_within_ms=30_000, **n1_fields))
             local.deliver(cluster.stands_by("n2", next_report_within_ms=30_000, **n2_fields))
             replace(reconciler, cli_options=local.settings.cli_options).run()
 

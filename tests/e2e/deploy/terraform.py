@@ -91,7 +91,7 @@ class Terraform:
     def run(self, *arguments: str, status: int = 0, cwd: str = "example") -> str:
         """Run Terraform in the directory `cwd`, check its exit status, and return its output."""
         result = subprocess.run(
-            ["terraform", *arguments, "-no-color"],
+            ["terraform", arguments[0], "-no-color", *arguments[1:]],
             cwd=self.examples / cwd,
             env=self._environment,
             capture_output=True,

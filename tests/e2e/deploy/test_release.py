@@ -18,6 +18,7 @@ from pathlib import Path
 import pytest
 import yaml
 from eip_agent import __version__
+from eip_arbiter_cli import fallback
 
 from tests import ROOT
 from tests.e2e.deploy.emulator import REGION, Emulator, remove_unsupported_alarms, start_ministack
@@ -262,13 +263,23 @@ def test_terraform_deploys_stack_and_tags_cluster(aws: Emulator, tmp_path: Path)
         for tag in ec2.describe_tags()["Tags"]
         if tag["Key"].startswith("eip-arbiter:")
     }
+    primary = instances[0]["NetworkInterfaces"][0]["NetworkInterfaceId"]
+    arn_prefix = f"arn:aws:ec2:{REGION}:{interface['OwnerId']}"
     assert tags == {
-        *((resource_id, "eip-arbiter:cluster", "web") for resource_id in [*ids, address]),
+        *((resource_id, "eip-arbiter:cluster", "web") for resource_id in [*ids, primary, address]),
+        *(
+            (resource_id, fallback.TAG_INSTANCE_ARN, f"{arn_prefix}:instance/{instance_id}")
+            for instance_id, interface_id in ((ids[0], primary), (ids[1], ids[2]))
+            for resource_id in (instance_id, interface_id)
+        ),
         (ids[1], "eip-arbiter:interface", ids[2]),
         (address, "eip-arbiter:resource", "eip"),
         (address, "eip-arbiter:stack", "eip-arbiter"),
     }
     (attached,) = iam.list_attached_role_policies(RoleName="my-node-role")["AttachedPolicies"]
     assert attached["PolicyArn"] == aws.get_outputs("eip-arbiter")["NodePolicyArn"]
+    name = fallback.get_policy_name(REGION, "web")
+    policy = iam.get_role_policy(RoleName="my-node-role", PolicyName=name)["PolicyDocument"]
+    assert policy == fallback.build_policy(arn_prefix, "web", [address], [])
     assert "No changes" in terraform.run("plan"), "a second run changes nothing"
     terraform.run("destroy", "-auto-approve")

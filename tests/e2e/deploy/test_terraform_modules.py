@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import json
 import re
+import shutil
 from typing import Any
 
 import hcl2
 import pytest
 from eip_agent import __version__
 from eip_arbiter.aws import routes, tags
-from eip_arbiter_cli import account
+from eip_arbiter_cli import account, fallback
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 
 from tests import ROOT
@@ -98,12 +99,14 @@ def test_join_terraform_and_reference_use_the_same_tags_as_the_arbiter() -> None
     assert list_option_tags("addresses") == ADDRESS_TAGS
     used = {v for m in (tags, routes) for name, v in vars(m).items() if name.startswith("TAG_")}
     used |= {routes.ROUTE_TAG_PREFIX, tags.PRIVATE_IP_TAG_PREFIX}
+    used.add(fallback.TAG_INSTANCE_ARN)  # Only IAM reads this tag.
     key = "(eip-arbiter:[a-z-]+:?)"
     terraform_tags = set(re.findall(f'"{key}', read_module("cluster")))
     assert terraform_tags | INSTANCE_TAGS | ADDRESS_TAGS == used
     reference = (ROOT / "docs/reference/configuration.md").read_text()
     assert set(re.findall(rf"^\| `{key}", reference, re.MULTILINE)) == used
-    join_tags = {v for v in vars(account).values() if isinstance(v, str) and re.fullmatch(key, v)}
+    constants = (*vars(account).values(), *vars(fallback).values())
+    join_tags = {v for v in constants if isinstance(v, str) and re.fullmatch(key, v)}
     assert terraform_tags <= join_tags <= used
 
 
@@ -152,6 +155,74 @@ def test_route_table_gets_one_tag_per_address_and_one_shared_tag(terraform: Terr
         ("eip-arbiter:routes", "rtb-1", "yes"),
         ("eip-arbiter:routes", "rtb-2", "yes"),
     ]
+
+
+FALLBACK_OVERRIDE = """
+data "aws_caller_identity" "current" {
+  count = 0
+}
+
+data "aws_network_interfaces" "primary" {
+  for_each = {}
+}
+"""
+"""Disables the module's calls to AWS. The ARNs then have no account ID."""
+FALLBACK_CONFIG = """
+module "{name}" {{
+  source     = "../offline"
+  cluster_id = "web"
+  node_role  = "nodes"
+  arbiter    = {{
+    bus_name = "bus", table_name = "table", function_url = "none"
+    node_policy_arn = "arn:aws:iam::123456789012:policy/p"
+  }}
+  nodes = {{ for n in [1, 2] : n => {{ instance_id = "i-${{n}}", options = {{ interface = n }} }} }}
+  {variables}
+}}
+
+output "{name}" {{
+  value = module.{name}.agent_conf
+}}
+"""
+ADDRESSES = 'addresses = { a = { allocation_id = "e-2" }, b = { allocation_id = "e-1" } }\n'
+OVERLAY_IPS = """overlay_ips = {
+  vip = { destination = "10.99.0.10/32", route_tables = { a = "rtb-2", b = "rtb-1" } }
+  db  = { destination = "10.99.0.11/32", route_tables = { a = "rtb-2" } }
+}
+"""
+
+
+@pytest.mark.nightly
+def test_fallback_has_the_same_policy_and_default_as_join(terraform: Terraform) -> None:
+    elastic_ips, tables = ["e-1", "e-2"], ["rtb-1", "rtb-2"]
+    cases = {
+        "elastic": (ADDRESSES, (elastic_ips, [])),
+        "disabled": (ADDRESSES + "fallback = false", None),
+        "overlay": (OVERLAY_IPS + "fallback = true", ([], tables)),
+        "mixed": (ADDRESSES + OVERLAY_IPS + "fallback = true", (elastic_ips, tables)),
+        "mixed_default": (ADDRESSES + OVERLAY_IPS, None),
+    }
+    module = shutil.copytree(terraform.examples / "cluster", terraform.examples / "offline")
+    (module / "override.tf").write_text(FALLBACK_OVERRIDE)
+    folder = terraform.examples / "fallback"
+    folder.mkdir()
+    blocks = [FALLBACK_CONFIG.format(name=name, variables=case[0]) for name, case in cases.items()]
+    (folder / "main.tf").write_text(FAKE_STACK_CONFIG.partition("variable")[0] + "".join(blocks))
+    terraform.run("get", cwd="fallback")
+    terraform.run("plan", "-out=plan", cwd="fallback")
+    output = terraform.run("show", "-json", "plan", cwd="fallback")
+    planned, _ = json.JSONDecoder().raw_decode(output)
+    policies = {
+        change["module_address"]: (after["name"], json.loads(after["policy"]))
+        for change in planned["resource_changes"]
+        if change["type"] == "aws_iam_role_policy" and (after := change["change"]["after"])
+    }
+    policy_name = fallback.get_policy_name(REGION, "web")
+    for name, (_, ids) in cases.items():
+        policy = ids and (policy_name, fallback.build_policy(f"arn:aws:ec2:{REGION}:", "web", *ids))
+        assert policies.get(f"module.{name}") == policy
+        settings = planned["output_changes"][name]["after"]
+        assert f"fallback = {'on' if ids else 'off'}\n" in settings
 
 
 def build_state(stack: dict[str, str], attached: str) -> str:

@@ -9,6 +9,7 @@ from types import ModuleType
 import pytest
 from eip_agent.config import Settings
 from eip_arbiter.aws import routes, tags
+from eip_arbiter_cli.fallback import TAG_INSTANCE_ARN
 
 from tools.docs import api, configuration
 from tools.docs.__main__ import REFERENCES
@@ -35,7 +36,7 @@ def test_every_agent_setting_is_documented() -> None:
 def test_every_tag_is_documented() -> None:
     expected = {value for name, value in vars(tags).items() if name.startswith("TAG_")}
     expected |= {routes.TAG_ROUTES, f"{routes.ROUTE_TAG_PREFIX}10.99.0.10/32"}
-    expected.add(f"{tags.PRIVATE_IP_TAG_PREFIX}eip")
+    expected |= {f"{tags.PRIVATE_IP_TAG_PREFIX}eip", TAG_INSTANCE_ARN}
     assert list_documented_names(configuration.render_page(), "Tags") == expected
 
 

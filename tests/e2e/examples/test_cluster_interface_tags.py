@@ -28,7 +28,8 @@ def test_switchover_works_with_tagged_or_untagged_interfaces(
         aws.assumptions.by_instance_checks_interface = tag_required
         # Also cover a region in which one zone does not offer the instance type.
         with not_offered("t4g.micro", "eu-central-1b"):
-            example = ExampleCluster(aws, tmp_path)
+            # With the fallback, the stack always tags the interfaces.
+            example = ExampleCluster(aws, tmp_path, Fallback="no")
         ids = [node.interface_id for node in example.world.nodes.values()]
         response = aws.client("ec2").describe_network_interfaces(NetworkInterfaceIds=ids)
         assert [bool(each.get("TagSet")) for each in response["NetworkInterfaces"]] == [tagged] * 2

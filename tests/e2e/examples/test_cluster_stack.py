@@ -101,7 +101,7 @@ def test_node_role_has_the_node_policy_and_may_read_the_corosync_key(
 ) -> None:
     role = example.stack.resources["NodeRole"].properties
     assert role["ManagedPolicyArns"] == [example.aws.outputs["NodePolicyArn"]]
-    (policy,) = role["Policies"]
+    policy, _fallback_policy = role["Policies"]
     (statement,) = policy["PolicyDocument"]["Statement"]
     assert statement["Action"] == "secretsmanager:GetSecretValue"
     assert statement["Resource"] == example.ref("ClusterKey")
@@ -160,7 +160,8 @@ def test_vpc_endpoints_are_created_only_if_enabled(example: ExampleCluster) -> N
         for resource in stack.resources.values()
         if resource.type == "AWS::EC2::VPCEndpoint"
     }
-    assert services == {"events": "Interface", "secretsmanager": "Interface", "dynamodb": "Gateway"}
+    interfaces = dict.fromkeys(("ec2", "events", "secretsmanager"), "Interface")
+    assert services == {**interfaces, "dynamodb": "Gateway"}
 
 
 def test_systems_manager_agent_and_policy_are_added_only_if_enabled(

@@ -86,7 +86,7 @@ def test_each_problem_pages_and_emails_once_when_opened_and_once_when_resolved(
     arbiter = replace(local.arbiter, notifier=local.build_notifier(aws))
     fleet_store = DynamoDbFleetStore(local.dynamodb, local.settings.table_name)
     reconciler = Reconciler(
-        arbiter, Ec2(local.ec2), fleet_store, lambda _: None, local.settings.cli_options
+        arbiter, Ec2(local.ec2), fleet_store, lambda _: None, local.wait, local.settings.cli_options
     )
     problems = plan_problems([cluster.id for cluster in clusters])
     problems_by_minute, start_ms = by_minute(problems), local.now_ms

@@ -184,6 +184,15 @@ def test_installer_preserves_custom_lines_and_permissions_of_config(
     assert RESTART in machine.pop_systemctl_calls()
 
 
+def test_installer_turns_the_fallback_on_and_off(machine: OverlayContainer) -> None:
+    machine.fake_systemd()
+    for value in ("on", "off"):
+        assert_installs(machine, installer.build_installer({**SETTINGS, "fallback": value}))
+        lines = machine.path(CONFIG).read_text().splitlines()
+        assert [line for line in lines if line.startswith("fallback")] == [f"fallback = {value}"]
+        assert RESTART in machine.pop_systemctl_calls()
+
+
 def test_invalid_or_malicious_setting_is_refused(machine: OverlayContainer) -> None:
     for invalid, error in (
         ({"bus": "b\nproxy = http://evil.example:3128"}, "on one line"),
@@ -362,7 +371,9 @@ def test_installer_contains_only_files_of_the_rpm_and_uninstall_script(packages:
 def test_uninstall_stops_agent_and_keeps_only_settings(machine: OverlayContainer) -> None:
     machine.fake_systemd()
     assert_installs(machine, installer.build_installer(SETTINGS))
+    machine.path("/var/lib/eip-agent").mkdir()
     machine.run(UNINSTALL)
     assert read_agent_files(machine) == {}
+    assert not machine.path("/var/lib/eip-agent").exists()
     assert "disable --now eip-agent.service" in " ".join(machine.pop_systemctl_calls())
     assert "cluster_id = web" in machine.path(CONFIG).read_text()

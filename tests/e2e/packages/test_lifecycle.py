@@ -110,9 +110,11 @@ def test_purge_leaves_only_the_user_account(
 ) -> None:
     install(machine, manager, packages)
     machine.path("/run/eip-agent").mkdir()
+    machine.path("/var/lib/eip-agent").mkdir()
     machine.run("eip-agent", "status", check=False)
     remove(machine, manager)
     assert not machine.path("/run/eip-agent").exists()
+    assert not machine.path("/var/lib/eip-agent").exists()
     assert not machine.path("/etc/eip-agent").exists()
     assert {
         name for name in machine.list_written_files() if not name.startswith(SYSTEM_PATHS)

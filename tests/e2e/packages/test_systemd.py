@@ -176,6 +176,16 @@ def test_alert_agent_can_write_to_the_pipe_which_survives_a_restart(
         machine.run("systemctl", "start", "eip-agent")
 
 
+def test_state_directory_is_private_and_writable_within_the_unit_sandbox(
+    machine: SystemdContainer,
+) -> None:
+    folder = "/var/lib/eip-agent"
+    assert machine.run("stat", "--format=%U %a", folder).stdout == "eip-agent 700\n"
+    in_sandbox = ("nsenter", "--mount", "--target", get_unit_property(machine, "MainPID"))
+    machine.run(*in_sandbox, "touch", f"{folder}/probe")
+    assert machine.run(*in_sandbox, "touch", "/var/lib/probe", check=False).returncode != 0
+
+
 def test_doctor_warns_if_the_agent_would_not_start_at_boot(machine: SystemdContainer) -> None:
     for action, level in (("disable", "warning"), ("enable", "ok")):
         machine.run("systemctl", action, "eip-agent")

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import json
 import pkgutil
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 import pytest
 from eip_agent.cluster import BeginMove
+from eip_agent.snapshot import SavedState
 from eip_arbiter.decision.models import Membership
 from eip_arbiter.health.outages import Outage
 from eip_arbiter.ports import Ec2Error
@@ -26,6 +29,7 @@ from tests.simulation.world import open_world
 CONTEXT = "eip_arbiter.decision.context.RuleContext"
 ARBITER = "eip_arbiter.arbitration.arbiter"
 MOVER = "eip_arbiter.arbitration.mover.Mover"
+FALLBACK = "eip_agent.fallback"
 PORTS = "tests.simulation.model.ports"
 
 Patch = Callable[[Any], Any]
@@ -71,10 +75,36 @@ def repeat(enqueue: Any) -> Any:
     return lambda *args: [enqueue(*args) for _ in range(11)]
 
 
+def take_ip_unless_here(snapshot: Any, name: str) -> str:
+    return "this node has the IP" if snapshot.get_fallback(name).has_ip else ""
+
+
+def trust_any_disk(storage_class: Any) -> Any:
+    """Let an instance use the saved state of its image, as if it were the original instance."""
+
+    def create(settings: Any, own_id: str) -> Any:
+        (path,) = Path(settings.state_dir).iterdir()
+        original_id = json.loads(path.read_text())["owner"][0]
+        status = storage_class(settings, original_id).load().status
+        nodes = {**status.nodes, own_id: status.node(original_id)}
+        storage = storage_class(settings, own_id)
+        storage.save(SavedState(replace(status, nodes=nodes, members=(*status.members, own_id))))
+        return storage
+
+    return create
+
+
+def forget_move(record_arrival: Any) -> Any:
+    return lambda snapshot, name, _: record_arrival(snapshot, name, 0)
+
+
 STANDBY, PARTITION = (Fault("standby_mode", seconds=20),), (Fault("partition", seconds=20),)
 SWITCHOVER, OUTAGE = (Fault("switchover", seconds=20, node=1),), (Fault("ban_everywhere"),)
 
-DEFECTS: dict[str, tuple[dict[str, Patch], tuple[Fault, ...], set[Check]]] = {
+Defect = tuple[dict[str, Patch], tuple[Fault, ...], set[Check]]
+"""The patches of a defect, the faults that reveal it, and the checks that must then fail."""
+
+DEFECTS: dict[str, Defect] = {
     "a grant keeps the term": (
         {f"{ARBITER}.apply_change": keep_term},
         STANDBY,
@@ -212,13 +242,91 @@ DEFECTS: dict[str, tuple[dict[str, Patch], tuple[Fault, ...], set[Check]]] = {
         {Check.REPLAY_CHANGES_NOTHING},
     ),
 }
-"""For each defect, its patches, the faults that reveal it, and the checks that must then fail."""
+
+ARBITER_DOWN = Fault("dynamodb_outage", 0, 45)
+TAKEOVER = (ARBITER_DOWN, Fault("power_loss", 5, 40))
+SPLIT_BRAIN = (ARBITER_DOWN, Fault("partition", 5, 70))
+
+FALLBACK_DEFECTS: dict[str, Defect] = {
+    "a standby node takes the IP": (
+        {
+            f"{FALLBACK}._find_local_objection": returning(""),
+            f"{FALLBACK}._find_location_objection": lambda _: take_ip_unless_here,
+        },
+        (ARBITER_DOWN,),
+        {Check.FALLBACK_FOLLOWS_PACEMAKER, Check.CALL_SPARES_SERVING_NODE},
+    ),
+    "a node does not wait for fencing": (
+        {"eip_agent.cluster.Cluster.unclean": lambda _: frozenset()},
+        (
+            ARBITER_DOWN,
+            Fault("broken_fencing", 0, 45, amount=1.0),
+            Fault("power_loss", 1, 44, node=1),
+            Fault("manual_move", 25, 1, node=1),
+            Fault("agent_restart", 26, 3),  # The agent would otherwise wait for n2 as its rival.
+        ),
+        {Check.FALLBACK_FOLLOWS_PACEMAKER},
+    ),
+    "a node does not wait for the arbiter": (
+        {f"{FALLBACK}._SILENCE_SECONDS": lambda _: 1.0},
+        (Fault("lambda_outage", 0, 15), Fault("standby_mode", 0, 15)),
+        {Check.FALLBACK_HAS_CAUSE},
+    ),
+    "a node does not wait for a granted move": (
+        {f"{FALLBACK}._UNFINISHED_SECONDS": lambda _: 1.0},
+        (Fault("ec2_outage", 0, 15), Fault("standby_mode", 0, 15)),
+        {Check.FALLBACK_HAS_CAUSE},
+    ),
+    "a clone uses the saved state of its image": (
+        {"tests.simulation.model.node.FileStorage": trust_any_disk},
+        (ARBITER_DOWN, Fault("clone", 5, 40, node=1)),
+        {Check.CLONE_NEVER_MOVES_IP},
+    ),
+    "the fallback is slow": (
+        {f"{FALLBACK}._SILENCE_SECONDS": lambda _: 30.0},
+        TAKEOVER,
+        {Check.FALLBACK_IN_TIME},
+    ),
+    "the saved state is not loaded": (
+        {"eip_agent.storage.FileStorage.load": returning(SavedState())},
+        (*TAKEOVER, Fault("agent_restart", 1, 3, node=1)),
+        {Check.FALLBACK_IN_TIME},
+    ),
+    "a claimant ignores the holder's reports": (
+        {f"{FALLBACK}._has_holder_outlived_contact": returning(False)},
+        (Fault("partition", 0, 40), Fault("lambda_outage", 20, 12)),
+        {Check.SHORT_OUTAGE_MOVES_NOTHING},
+    ),
+    "a node takes the IP back after 20 s": (
+        {f"{FALLBACK}._RIVAL_SECONDS": lambda _: 20.0},
+        SPLIT_BRAIN,
+        {Check.PARTITION_MOVES_RARELY},
+    ),
+    "the arbiter treats a node's move as drift": (
+        {
+            "eip_arbiter.decision.fallback._list_unrecorded_moves": returning([]),
+            "eip_arbiter.decision.fallback._is_report_awaited": returning(False),
+        },
+        SPLIT_BRAIN,
+        {Check.ARBITER_ADOPTS_MOVE},
+    ),
+    "a node does not report its move": (
+        {f"{FALLBACK}.record_arrival": forget_move},
+        TAKEOVER,
+        {Check.FALLBACK_IS_RECORDED},
+    ),
+}
+"""The defects that need a cluster whose fallback is enabled."""
+
+ALL_DEFECTS = DEFECTS | FALLBACK_DEFECTS
 
 
 def list_failed_checks(defect: str, seed: int) -> set[Check]:
     """Plant a defect in a healthy cluster, inject its faults, and return the checks that fail."""
-    patches, faults, checks = DEFECTS[defect]
-    plan = Plan(seed, options=Options(start_seconds=2.0))
+    patches, faults, checks = ALL_DEFECTS[defect]
+    has_fencing = any(fault.kind == "broken_fencing" for fault in faults)
+    options = Options(start_seconds=2.0, fencing="power" if has_fencing else "none")
+    plan = Plan(seed, options=options, has_fallback=defect in FALLBACK_DEFECTS)
     with open_world(plan) as world, pytest.MonkeyPatch.context() as monkeypatch:
         step, violations = world.step, world.verdicts.violations
 
@@ -237,12 +345,12 @@ def list_failed_checks(defect: str, seed: int) -> set[Check]:
         return {violation.check for violation in violations}
 
 
-@pytest.mark.parametrize("defect", DEFECTS)
+@pytest.mark.parametrize("defect", ALL_DEFECTS)
 def test_defect_fails_its_checks(defect: str) -> None:
     """Some defects need a race, which not every seed has."""
-    _, _, checks = DEFECTS[defect]
+    _, _, checks = ALL_DEFECTS[defect]
     assert any(checks <= list_failed_checks(defect, seed) for seed in range(1, 6))
 
 
 def test_every_check_has_a_defect() -> None:
-    assert set().union(*(checks for _, _, checks in DEFECTS.values())) == set(Check)
+    assert set().union(*(checks for _, _, checks in ALL_DEFECTS.values())) == set(Check)

@@ -16,9 +16,12 @@ from tests.simulation.test_witness import FAILED_START
 pytestmark = pytest.mark.nightly
 
 CLUSTERS = {
-    "two nodes": Plan(),
+    "two nodes": Plan(has_fallback=True),
     "three nodes with fencing": Plan(
-        size=3, options=Options(("eip", "web"), fencing="network"), ips={"eip": "overlay"}
+        size=3,
+        options=Options(("eip", "web"), fencing="network"),
+        ips={"eip": "overlay"},
+        has_fallback=True,
     ),
 }
 
@@ -30,6 +33,21 @@ def test_single_fault_meets_its_deadlines(kind: str, cluster: str) -> None:
     seconds = OUTAGE_SECONDS if effect is Effect.OUTAGE else 45.0
     node = 1 if effect in (Effect.REQUEST, Effect.DRIFT) else 0
     run_scenario(CLUSTERS[cluster], Fault(kind, 0.0, seconds, node))
+
+
+@pytest.mark.parametrize("cluster", CLUSTERS)
+@pytest.mark.parametrize("outage", ["lambda_outage", "dynamodb_outage"])
+@pytest.mark.parametrize("kind", ["power_loss", "cluster_stop", "reboot"])
+def test_fallback_moves_the_ip_once_during_an_outage(kind: str, outage: str, cluster: str) -> None:
+    outcome = run_scenario(CLUSTERS[cluster], Fault(outage, 0, 45), Fault(kind, 2, 40))
+    assert (outcome.serving_at_end, outcome.moves, outcome.grants) == ("n2", 1, {"R082": 1})
+
+
+@pytest.mark.parametrize("kind", ["elastic", "overlay"])
+def test_long_partition_during_an_outage_moves_the_ip_every_two_minutes(kind: str) -> None:
+    plan = Plan(ips={"web": kind}, has_fallback=True)
+    outcome = run_scenario(plan, Fault("lambda_outage", 0, 300), Fault("partition", 5, 290))
+    assert outcome.moves == 3
 
 
 @pytest.mark.parametrize("seed", [1, 2])

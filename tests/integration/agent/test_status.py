@@ -65,7 +65,7 @@ def test_frozen_agent_is_not_shown_as_healthy(node: FakeNode) -> None:
 def test_untagged_instance_is_a_problem(node: FakeNode) -> None:
     node.region.untagged = True
     start_with_fast_heartbeats(node)
-    output = wait_for_status(node, "is assigned to n2", 1)
+    output = wait_for_status(node, "was last assigned by the arbiter to n2", 1)
     assert "Problem: the arbiter has not confirmed a report from this instance" in output
 
 

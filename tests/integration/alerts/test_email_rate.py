@@ -98,7 +98,8 @@ def create_clusters(new_cluster: NewCluster, local: LocalArbiter, count: int) ->
     clusters = [new_cluster() for _ in range(count)]
     for cluster in clusters:
         local.settle_on_n1(cluster)
-    local.wait(60)
+    for cluster in clusters:
+        local.wait_while_reporting(cluster, cluster.instance("n2"), 60 * (cluster is clusters[0]))
     return clusters
 
 

@@ -30,7 +30,8 @@ class TestR080Drift:
     ) -> None:
         local.settle_on_n1(cluster)
         delay_seconds = local.arbiter.policy.drift_grace_ms / 1000 - 1
-        local.deliver(cluster.runs("n1", public_ips=()), after_seconds=delay_seconds)
+        local.wait_while_reporting(cluster, cluster.instance("n1"), delay_seconds)
+        local.deliver(cluster.runs("n1", public_ips=()), after_seconds=0)
         assert local.calls.made == ["UpdateItem"]
         assert cluster.address.term == 1
 
@@ -38,7 +39,8 @@ class TestR080Drift:
         self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
-        local.deliver(cluster.runs("n1", public_ips=None), after_seconds=60)
+        local.wait_while_reporting(cluster, cluster.instance("n1"), 60)
+        local.deliver(cluster.runs("n1", public_ips=None))
         assert local.calls.made == ["UpdateItem"]
 
     def test_address_is_not_associated_again_if_ec2_shows_it_on_the_holder(

@@ -68,6 +68,15 @@ def test_response_contains_the_stored_state(cluster: Cluster) -> None:
     assert status.addresses["eip"].holder == cluster.instance("n1")
 
 
+def test_response_contains_the_members_and_the_recorded_fallback_move(cluster: Cluster) -> None:
+    cluster.settle_on_n1()
+    n1, n2 = cluster.instance("n1"), cluster.instance("n2")
+    status = send_report(cluster, cluster.runs("n1", peers=(n2,), fallback_moved_at_ms=1_000))
+    assert set(status.members) == {n1, n2}
+    assert status.addresses["eip"].fallback_moves == {n1: 1_000}
+    assert status == read_status(cluster.item())
+
+
 def test_response_to_a_claim_contains_the_grant_while_eventbridge_is_down(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     cluster.aws.faults.set("blackhole", service="events")

@@ -47,7 +47,8 @@ def test_agent_restart_refreshes_the_node_from_ec2(
     assert node.registered_incarnation == 2
     assert node.report is not None
     local.clear_records()
-    local.deliver(cluster.stands_by("n2", incarnation=2), after_seconds=600)
+    local.wait_while_reporting(cluster, instance, 600)
+    local.deliver(cluster.stands_by("n2", incarnation=2))
     assert local.calls.made == ["UpdateItem"], "EC2 is queried only once for each agent start"
 
 

@@ -49,11 +49,11 @@ class Harness(NullNotifier):
         return is_accepted
 
     def deliver(self, report: NodeReport, after_seconds: float = 0) -> None:
-        self.local.wait(after_seconds)
+        self.local.wait_while_reporting(self.cluster, report.instance_id, after_seconds)
         self.sender.check_outages(self.local.arbiter.on_report(report, self.local.now_ms), "")
 
     def deliver_via_url(self, report: NodeReport, after_seconds: float = 0) -> None:
-        self.local.wait(after_seconds)
+        self.local.wait_while_reporting(self.cluster, report.instance_id, after_seconds)
         handler = ArbitrationHandler(
             self.local.arbiter,
             lambda _: {},

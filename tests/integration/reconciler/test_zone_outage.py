@@ -53,7 +53,9 @@ class Fleet(Region):
         notifier = AwsNotifier(fake, Mock(cli_options="", runbook_url=""), self.telemetry, limiter)
         notifier.sns = self
         arbiter = replace(self.arbiter, notifier=notifier)
-        self.reconciler = loop.Reconciler(arbiter, self.ec2, fake, lambda _gauges: None)
+        self.reconciler = loop.Reconciler(
+            arbiter, self.ec2, fake, lambda _gauges: None, lambda _: None
+        )
 
     def fail(self, names: Iterable[str], node: int = 2) -> None:
         self.faults |= {(name, node): {"received_at_ms": self.now_ms} for name in names}

@@ -63,6 +63,7 @@ def build_reconciler(cluster: Cluster, routing: LocalArbiter) -> Reconciler:
         ec2=SingleClusterEc2(routing.ec2, cluster.id, providers),
         fleet_store=IsolatedFleetStore(routing.dynamodb, cluster.table_name),
         gauges=lambda _: None,
+        sleep=routing.wait,
     )
 
 

@@ -112,6 +112,25 @@ def test_gap_in_a_challenge_is_recorded_once_until_the_holder_reports_again(
     assert record(2, 25_000, lost=("n1",)) == {"eip": NOW + 25_000}
 
 
+def test_resumption_is_recorded_after_the_whole_cluster_was_silent(
+    subject: Subject, cluster_id: str, stored_state: ClusterState
+) -> None:
+    seqs = itertools.count(2)
+
+    def record(number: int, after_ms: int) -> int:
+        sent = report(cluster_id, number, seq=next(seqs))
+        outcome = subject.store.record_report(sent, NOW + after_ms)
+        assert isinstance(outcome, Committed)
+        return outcome.state.resumed_at_ms
+
+    assert record(1, 12_000) == 0, "12 s is not a gap"
+    assert record(2, 20_000) == 0, "the other node has been reporting"
+    assert record(1, 32_001) == NOW + 32_001
+    assert record(2, 33_000) == NOW + 32_001
+    write_address(subject.store, stored_state, build_grant(stored_state))
+    assert read(subject, cluster_id).resumed_at_ms == NOW + 32_001
+
+
 def test_commit_raises_the_version_and_a_report_does_not(
     subject: Subject, cluster_id: str, stored_state: ClusterState
 ) -> None:

@@ -25,6 +25,7 @@ def test_history_entry_keeps_its_rule_and_every_fact_when_it_is_stored() -> None
         by="alice",
         tag_change=TagChange.ADDED,
         reason="why",
+        fallback_moved_at_ms=8,
     )
     entry = HistoryEntry(
         "web", 3, "eip", 1, 2, "update", "failover: any: text", "{}", "failover", facts
@@ -40,8 +41,14 @@ def test_history_entry_keeps_its_rule_and_every_fact_when_it_is_stored() -> None
 def test_report_keeps_every_field_of_a_resource_when_it_is_stored() -> None:
     instances = (ServiceInstance("n1"), ServiceInstance("n2", "stopping", "nginx"))
     service = ServiceStatus(instances, ("n1", "n2"), ("eip", "nginx"), 7, True, True)
-    resource = ResourceState("started", 5, "eip", service, False, "nginx", True, True)
-    node = holding(resources={"eip": resource}, age_ms=9_000, fencing={"n3": "down"})
+    resource = ResourceState("started", 5, "eip", service, False, "nginx", True, True, 8)
+    node = holding(
+        has_fallback=True,
+        fallback_error="denied",
+        resources={"eip": resource},
+        age_ms=9_000,
+        fencing={"n3": "down"},
+    )
     item = codec.encode_state_for_nodes(snapshot(node))
     item |= {codec.CHALLENGES: {}, codec.INSTANCE_EVENTS: {}}
     assert codec.decode_state("web", item).nodes[N1].report == node.report

@@ -6,6 +6,7 @@ not the arbiter's state, to determine where each IP is.
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
@@ -14,7 +15,9 @@ from eip_arbiter.decision.models import Address, Node
 from eip_arbiter.ports import Association
 
 MANUAL_CHANGE_TERM = -2
-"""The term that marks a change that bypassed the arbiter."""
+"""The term that marks a change by an operator or by another resource agent."""
+FALLBACK_TERM = -3
+"""The term that marks a change by a node's fallback."""
 
 DESCRIBE_LAG_FACTOR, MAX_DESCRIBE_LAG_SECONDS = 0.5, 10.0
 """The lag of EC2's Describe calls, as a fraction of the metadata service's lag, and its limit."""
@@ -53,6 +56,9 @@ class ModelEc2:
     terminated: set[str] = field(default_factory=set)
     """Instances that EC2 no longer describes."""
 
+    stopped_at: dict[str, float] = field(default_factory=dict)
+    """For each instance that was stopped through EC2, from when EC2 describes it as stopped."""
+
     wrong_cluster_tags: dict[str, str] = field(default_factory=dict)
     """For some instances in `untagged`, the cluster that they are tagged for instead."""
 
@@ -76,6 +82,10 @@ class ModelEc2:
         while stale and stale[0][0] <= now:
             stale.pop(0)
         return stale[0][1] if stale else self._associations.get(allocation_id)
+
+    def describe_state(self, now: float, instance_id: str) -> str:
+        """Return the state that EC2 reports for an instance. A crashed instance is running."""
+        return "stopped" if self.stopped_at.get(instance_id, math.inf) <= now else "running"
 
     def associate(
         self,

@@ -43,6 +43,10 @@ class ErrorRates:
         """Undo the matching call to `begin`."""
         self._rates[kind].remove(probability)
 
+    def is_raised(self, kind: ErrorKind) -> bool:
+        """Return True if a fault causes this error."""
+        return bool(self._rates[kind])
+
     def should_inject(self, kind: ErrorKind) -> bool:
         """Decide at random whether the current call gets this error."""
         rates = self._rates[kind]

@@ -130,13 +130,15 @@ class FakeClusterManager:
             for each in pacemaker.list_unclean(partition)
         }
         services = {name: self._build_service(partition, members, name) for name in resources}
+        has_quorum = pacemaker.has_quorum(partition) and not host.is_pending
         return Cluster(
             node_name=host.name,
             state=self._get_node_state(host),
             name="simulated",
             revision=f"{cib.epoch}.{partition.updates}.{states}",
             dc=None if host.is_pending else partition.members[0].name,
-            quorate=pacemaker.has_quorum(partition) and not host.is_pending,
+            quorate=has_quorum,
+            must_stop_resources=not has_quorum and pacemaker.options.stops_without_quorum,
             quorum_mode="two_node" if len(pacemaker.hosts) == 2 else "majority",
             members={each.name: each.number for each in sorted(members, key=lambda h: h.name)},
             available=frozenset(

@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import Any
 
 from eip_arbiter.aws.codec import encode_state_for_nodes
-from eip_arbiter.decision.liveness import MAX_REPORT_GAP_MS, record_gap
+from eip_arbiter.decision.liveness import MAX_REPORT_GAP_MS, is_resuming, record_gap
 from eip_arbiter.decision.models import (
     Address,
     ClusterState,
@@ -73,6 +73,8 @@ class MemoryStore:
         former = before.tombstones.get(report.instance_id)
         if former and not self.is_newer(former, report):
             return StaleReport(former.incarnation, former.seq)
+        if is_resuming(before, report.instance_id, received_at_ms):
+            before = replace(before, resumed_at_ms=received_at_ms)
         challenge_since_ms = None
         if report.opens_challenge:
             challenge_since_ms = (

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import json
+from collections import Counter
 from collections.abc import Callable
 from functools import partial
 from http import HTTPStatus
@@ -23,15 +24,18 @@ from eip_agent.aws.imds import CredentialCache, Identity
 from eip_agent.cluster import Cluster
 from eip_agent.config import Settings
 from eip_agent.report import STEADY_SECONDS
-from eip_agent.snapshot import Snapshot
+from eip_agent.snapshot import SavedState, Snapshot
+from eip_agent.storage import FileStorage
 from eip_agent.tasks import Agent, Schedule, Store
 from eip_contract.report import NodeReport
 from eip_contract.state import ClusterStatus, read_status
 
 from tests.simulation.model import clock
+from tests.simulation.model.ec2 import DESCRIBE_LAG_FACTOR
 from tests.simulation.model.error_rates import ErrorKind
 from tests.simulation.model.manager import FakeClusterManager
-from tests.simulation.model.pacemaker import Pacemaker
+from tests.simulation.model.node_ec2 import ObservedEc2Client
+from tests.simulation.model.pacemaker import Pacemaker, Stack
 from tests.simulation.model.region import Region
 from tests.support.lambda_context import ACCOUNT, REGION
 
@@ -48,6 +52,7 @@ class Node:
         agent: The running agent, if there is one.
         agent_outages: The number of faults that keep the agent from starting.
         aws_outages: The number of faults that keep the instance from reaching AWS.
+        ec2_faults: The number of faults that make EC2 `unreachable`, or each call `denied`.
         report_delays: For each fault that delays this node's reports, the range of the delay in
             seconds. The function URL is then unreachable.
         has_stock_agent: Whether the followed resource moves the IP itself, as `awseip` does.
@@ -63,6 +68,7 @@ class Node:
         self.process = clock.Process(self.name)
         self.is_powered = self.has_stock_agent = False
         self.agent_outages = self.aws_outages = 0
+        self.ec2_faults: Counter[str] = Counter()
         self.report_delays: list[tuple[float, float]] = []
         self._boots = 0
 
@@ -72,11 +78,17 @@ class Node:
         is_agent_working = self.agent and not self.process.frozen and not +self.manager.faults
         return bool(is_agent_working) and not self.aws_outages and not self.report_delays
 
+    @property
+    def is_healthy(self) -> bool:
+        """Whether this node reports, and its Pacemaker runs the whole service."""
+        return self.is_reporting and self.host.is_running and self.host.stack is Stack.UP
+
     def boot(self) -> None:
         """Turn the instance on, unless it is on."""
         if self.is_powered:
             return
         self.is_powered, self.host.is_fenced = True, False
+        self.region.ec2.stopped_at.pop(self.instance_id, None)
         self._boots += 1
         boot = self._boots
         self.start_agent()
@@ -97,6 +109,8 @@ class Node:
     def stop_instance(self, state: str = "stopping") -> None:
         """Turn the instance off through EC2, which announces the new state."""
         self.cut_power()
+        lag = self.region.draw_metadata_lag() * DESCRIBE_LAG_FACTOR
+        self.region.ec2.stopped_at.setdefault(self.instance_id, self.loop.now + lag)
         self.region.observer.on_instance_stopped(self)
         self.region.put_instance_state(self.instance_id, state)
 
@@ -121,11 +135,25 @@ class Node:
         self.process = clock.Process(self.process.name, self.process.clock_offset)
         identity = Identity(self.instance_id, REGION, f"{REGION}a", ACCOUNT, "aws")
         incarnation = int(self.loop.now + clock.EPOCH_SECONDS)
-        snapshot = Snapshot(self.settings, identity, incarnation, Cluster(self.name))
+        storage = FileStorage(self.settings, self.instance_id)
+        saved = storage.load() if self.settings.has_fallback else SavedState()
+        snapshot = Snapshot(
+            *(self.settings, identity, incarnation, Cluster(self.name)),
+            status=saved.status,
+            saved=saved,
+        )
         store = Store(snapshot, cast("Any", clock.Condition()), clock.time)
         metadata = FakeMetadataService(self)
         credentials = CredentialCache(metadata, metadata.credentials())
-        agent = Agent(store, self.manager, FakeArbiterClient(self), metadata, credentials)
+        arbiter, ec2 = FakeArbiterClient(self), ObservedEc2Client(self)
+        agent = Agent(store, self.manager, arbiter, metadata, credentials, ec2, storage)
+        observer = self.region.observer.fallback
+        observer.on_agent_started(self)
+
+        def report() -> None:
+            agent.report()
+            assert store.snapshot.outgoing is not None
+            observer.on_report_built(self, store.snapshot.outgoing.number)
 
         def repeat(function: Callable[[], None]) -> None:
             while True:
@@ -137,7 +165,7 @@ class Node:
 
         threads: list[Callable[[], None]] = [
             agent.watch_cluster,
-            partial(run_when_due, schedule.schedule_report, agent.report),
+            partial(run_when_due, schedule.schedule_report, report),
         ]
         for task, get_due_at in agent.list_schedules().items():
             threads.append(partial(run_when_due, get_due_at, partial(agent.run, task)))
@@ -196,7 +224,7 @@ class FakeArbiterClient:
             raise AwsError("http", "the function failed")
         body = json.loads(responses[0]["body"])
         if responses[0]["statusCode"] == HTTPStatus.OK:
-            return read_status(body["Item"])
+            return self._deliver(read_status(body["Item"]))
         if body["__type"] in ("stale", "duplicate"):
             return None
         raise AwsError("refused", body["message"])
@@ -206,10 +234,14 @@ class FakeArbiterClient:
         status = self._region.read_status(self._node.settings.cluster_id)
         if status is None:
             raise AwsError("refused", "the arbiter does not know the cluster")
-        return status
+        return self._deliver(status)
 
     def close_ipv4_connections(self) -> None:
         """Do nothing, because the fake keeps no connections."""
+
+    def _deliver(self, status: ClusterStatus) -> ClusterStatus:
+        self._region.observer.fallback.on_status_received(self._node, status)
+        return status
 
     def _connect(self, error: ErrorKind) -> None:
         """Wait for one round trip, and raise `AwsError` if it fails."""

@@ -74,6 +74,7 @@ class Host:
         is_pending: The host is in the membership, but has not finished joining.
         is_probed: Pacemaker has determined the states of the resources since it started.
         has_seen_all: All nodes have been members, which a two-node cluster requires for quorum.
+        has_had_peer: The current instance has shared a membership with another host.
         has_left_cleanly: Pacemaker has announced its shutdown.
         is_fenced: The host was fenced and has not rebooted.
         broken_starts: The number of faults that make the service's start fail.
@@ -94,6 +95,7 @@ class Host:
     is_pending: bool = False
     is_probed: bool = False
     has_seen_all: bool = False
+    has_had_peer: bool = False
     has_left_cleanly: bool = False
     is_fenced: bool = False
     broken_starts: int = 0
@@ -238,7 +240,7 @@ class Pacemaker:
         cib = replace(host.cib, **changes)
         if cib != host.cib:
             for member in host.partition.members if host.partition else [host]:
-                if member is host or self._is_connected(host, member):
+                if member is host or self.is_connected(host, member):
                     member.cib = replace(cib, epoch=cib.epoch + 1)
             shown = {k: sorted(v) if isinstance(v, frozenset) else v for k, v in changes.items()}
             self._log(f"{host.name}: the CIB changes: {shown}")
@@ -259,7 +261,7 @@ class Pacemaker:
         """Return True if a member is missing, so that Corosync delivers no messages."""
         dc = partition.members[0]
         return not all(
-            each.partition is partition and self._is_connected(dc, each)
+            each.partition is partition and self.is_connected(dc, each)
             for each in partition.members
         )
 
@@ -277,10 +279,10 @@ class Pacemaker:
             or now + token * self._rng.uniform(0.25, 0.55)
             for host in self.hosts
             for peer in self.hosts
-            if peer is not host and not self._is_connected(host, peer)
+            if peer is not host and not self.is_connected(host, peer)
         }
         has_lost_member = any(
-            not self._is_connected(host, member) and not member.has_left_cleanly
+            not self.is_connected(host, member) and not member.has_left_cleanly
             for host in self.hosts
             if host.partition and host.is_reachable
             for member in host.partition.members
@@ -291,7 +293,8 @@ class Pacemaker:
             self._membership_timer.cancel()
         self._membership_timer = self._loop.at(seconds, self._form_memberships)
 
-    def _is_connected(self, host: Host, peer: Host) -> bool:
+    def is_connected(self, host: Host, peer: Host) -> bool:
+        """Return True if Corosync on a host can reach a peer."""
         if host is peer:
             return not host.is_frozen
         sides = (names for names, count in self._isolated.items() if count)
@@ -302,7 +305,7 @@ class Pacemaker:
         running = (Stack.UP, Stack.STOPPING)
         remaining = [host for host in self.hosts if host.stack in running and not host.is_frozen]
         while remaining:
-            members = [host for host in remaining if self._is_connected(remaining[0], host)]
+            members = [host for host in remaining if self.is_connected(remaining[0], host)]
             remaining = [host for host in remaining if host not in members]
             current = members[0].partition
             is_unchanged = current and set(current.members) == set(members)
@@ -333,6 +336,7 @@ class Pacemaker:
         for host in members:
             host.partition, host.cib = partition, dc.cib
             host.has_seen_all |= not absent
+            host.has_had_peer |= len(members) > 1
             host.alert.set()
         for host in joining:
             host.is_pending = True

@@ -121,10 +121,12 @@ class Region:
             encode_state_response,
             lambda state, may_retry: sender.check_outages(state, "", may_retry=may_retry),
         )
-        self._dependencies = Dependencies(
-            arbiter, table, ec2, sleep=lambda seconds: ec2.wait(ec2.invocation(), seconds)
-        )
-        self._reconciler = Reconciler(arbiter, ec2, table, lambda _: None)
+
+        def sleep(seconds: float) -> None:
+            ec2.wait(ec2.invocation(), seconds)
+
+        self._dependencies = Dependencies(arbiter, table, ec2, sleep=sleep)
+        self._reconciler = Reconciler(arbiter, ec2, table, lambda _: None, sleep=sleep)
         loop.at(RECONCILER_INTERVAL_SECONDS * rng.random(), self._run_reconciler)
 
     def put_report(self, report: NodeReport, delay_seconds: float = 0.0) -> None:

@@ -100,10 +100,11 @@ class FakeRegion:
 
     def build_item(self) -> dict[str, Any]:
         """Return the cluster's status as a DynamoDB item."""
-        records = {PEER: {"i": 1, "s": self.peer_seq, "n": "n2"}}
+        view = {"m": ["n1", "n2"], "k": {}}
+        records = {PEER: {"i": 1, "s": self.peer_seq, "n": "n2", **view}}
         if self.stored_report_number and not self.untagged:
             incarnation, seq = self.stored_report_number
-            records[ME] = {"i": incarnation, "s": seq, "n": "n1"}
+            records[ME] = {"i": incarnation, "s": seq, "n": "n1", **view}
         address = {
             "al": "eipalloc-0123456789abcdef0",
             "h": self.holder,
@@ -171,7 +172,11 @@ class _Handler(BaseHTTPRequestHandler):
         return super().date_time_string(at + self.region.clock_offset_seconds)
 
     def do_POST(self) -> None:
-        request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        body = self.rfile.read(int(self.headers["Content-Length"]))
+        if body.startswith(b"Action="):  # Only the AWS emulator implements EC2.
+            self._send(501, "")
+            return
+        request = json.loads(body)
         region, target = self.region, self.headers.get("X-Amz-Target", "")
         service = {"AWSEvents": "events", "": "url"}.get(target.partition(".")[0], "dynamodb")
         if region.behavior == "drop" or service in region.unreachable_services:
@@ -290,6 +295,7 @@ class FakeNode:
             "metadata_endpoint": self.url,
             "node_name": "n1",
             "run_dir": self.run_dir,
+            "state_dir": self.machine.state_dir,
             **overrides,
         }
         lines = [f"{name} = {value}" for name, value in values.items()]

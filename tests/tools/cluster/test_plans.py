@@ -8,6 +8,7 @@ from tests.cluster.harness.alert_checks import ALERT_CHECKS, OUTAGE_CHECKS, STAT
 from tests.cluster.harness.checks import UPPER_LIMITS, Limits
 from tests.cluster.harness.faults import INJECTORS
 from tests.cluster.harness.plans import (
+    ARBITER_OUTAGES,
     CRASHES,
     FULL_CYCLE,
     PARTITIONS,
@@ -25,6 +26,9 @@ CHECKS = {"no_gap", *UPPER_LIMITS, *STATUS_CHECKS, *OUTAGE_CHECKS, *ALERT_CHECKS
 
 def infer_shape(plan: Plan) -> Shape:
     first, *others = plan.faults
+    if first.kind in ARBITER_OUTAGES:
+        is_crash = others[0].kind in CRASHES
+        return Shape.CRASH_WITHOUT_ARBITER if is_crash else Shape.PARTITION_WITHOUT_ARBITER
     if first.kind in CRASHES:
         return Shape.CRASH_AND_DISTURBANCE if others else Shape.CRASH
     if first.kind in PARTITIONS:
@@ -65,8 +69,9 @@ def test_drawn_faults_are_exactly_those_that_have_an_injector() -> None:
 def test_full_cycle_includes_every_shape_on_every_variant(variant: str, first_seed: int) -> None:
     cycle = PLANS[first_seed : first_seed + FULL_CYCLE]
     shapes = {infer_shape(plan) for plan in cycle if plan.variant == variant}
-    single_faults = {Shape.CRASH, Shape.PARTITION, Shape.DISTURBANCE}
-    assert shapes == (single_faults if VARIANTS[variant].has_fencing else set(Shape))
+    fenced_shapes = {Shape.CRASH, Shape.PARTITION, Shape.DISTURBANCE}
+    fenced_shapes |= {Shape.CRASH_WITHOUT_ARBITER, Shape.PARTITION_WITHOUT_ARBITER}
+    assert shapes == (fenced_shapes if VARIANTS[variant].has_fencing else set(Shape))
 
 
 @pytest.mark.parametrize("check", sorted(CHECKS))

@@ -34,7 +34,10 @@ class Network:
         self.scheduler, self.reassignments = FakeScheduler(), 0
         self.changes: list[tuple[str, bool]] = []
         scheduler: Any = self.scheduler
-        self.auto_ips = AutoAssignedIps(layout, scheduler, self._count_reassignment)
+        self.reaches_ec2: dict[str, bool] = {}
+        self.auto_ips = AutoAssignedIps(
+            layout, scheduler, self._count_reassignment, self.reaches_ec2.__setitem__
+        )
         self.auto_ips.on_connectivity_change = lambda node, is_online: self.changes.append(
             (node, is_online)
         )
@@ -82,3 +85,16 @@ def test_node_with_independent_path_stays_online(name: str) -> None:
     network.auto_ips.on_eip_removed("n1")
     network.scheduler.advance(180.0)
     assert network.changes == []
+
+
+def test_ec2_without_dual_stack_endpoint_is_reachable_only_with_a_public_ipv4_address() -> None:
+    network = Network(LAYOUTS["ipv4-only-ec2"])
+    network.auto_ips.on_eip_associated("n1")
+    assert network.reaches_ec2 == {"n1": False, "n2": True}
+    network.scheduler.advance(6.0)
+    assert network.reaches_ec2["n1"]
+    network.auto_ips.on_eip_removed("n1")
+    network.scheduler.advance(179.0)
+    assert not network.reaches_ec2["n1"]
+    network.scheduler.advance(180.0)
+    assert network.reaches_ec2["n1"]

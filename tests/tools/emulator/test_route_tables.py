@@ -18,7 +18,9 @@ VIP = "10.99.0.10"
 
 @pytest.fixture
 def world(aws: AwsEmulator, tmp_path: Path) -> World:
-    return World(aws, tmp_path / "metadata", resources=(), overlays={"vip": VIP}, tables=4)
+    world = World(aws, tmp_path / "metadata", resources=(), overlays={"vip": VIP}, tables=4)
+    world.enable_fallback()
+    return world
 
 
 def get_tables(world: World) -> tuple[str, ...]:

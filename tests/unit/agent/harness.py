@@ -27,7 +27,7 @@ from eip_agent.cluster import (
 )
 from eip_agent.config import Settings
 from eip_agent.report import has_changed
-from eip_agent.snapshot import Snapshot, Task
+from eip_agent.snapshot import SavedState, Snapshot, Task
 from eip_agent.tasks import Agent, Store
 from eip_contract.report import NodeReport, ResourceState, parse_report
 from eip_contract.service import ServiceInstance
@@ -42,6 +42,7 @@ _SCHEMA = jsonschema.Draft202012Validator(
     json.loads((ROOT / "events/node-report.schema.json").read_text())
 )
 _MAX_STEPS_AT_ONE_TIME = 50
+INTERFACES = {N1: "eni-1", N2: "eni-2", N3: "eni-3"}
 _TICK_SECONDS = 2**-20
 """On a real clock, an event is always later than the last poll."""
 
@@ -60,14 +61,19 @@ class Node:
         prediction: The scheduler's response.
         unreachable: The members whose links are down.
         ips: The public IPs in instance metadata.
-        errors: The error that each task's calls raise. The key "apply" stands for changes.
+        location: The interfaces on which EC2 shows the IP.
+        stopped_instances: The instances that EC2 does not show as running.
+        disk: The saved state.
+        errors: The error that each task's calls raise. The key "apply" stands for changes, and
+            "locate", "move", "dry_run" and "save" for the fallback's calls.
         delays: How many seconds each task's calls take. Other tasks run in the meantime.
         is_arbiter_down: Whether reports are accepted, but never stored.
         is_churning: Whether the cluster's revision changes all the time.
         reports: The reports that the agent has built.
         changes: The changes that the agent has attempted.
         calls: When each task has called its client. The keys "close" and "refresh" stand for the
-            closing of connections and the renewal of credentials.
+            closing of connections and the renewal of credentials. The fallback's calls have the
+            same keys as in `errors`.
     """
 
     def __init__(self, active: str = "n2", *, fencing: bool = True, **settings: Any) -> None:
@@ -90,13 +96,22 @@ class Node:
             is_fragile=False,
         )
         address = AddressStatus("eip", IP, N1 if active == "n1" else N2, 1, SETTLED, None, None, 0)
-        self.status = ClusterStatus(1, {"eip": address}, {N2: NodeStatus("n2", (1, 1))})
+        nodes = {
+            instance_id: NodeStatus(interface_id=interface_id, private_ips=("10.0.0.1",))
+            for instance_id, interface_id in INTERFACES.items()
+        }
+        nodes[N2] = nodes[N2]._replace(name="n2", last_report=(1, 1))
+        nodes[N3] = nodes[N3]._replace(name="n3", last_report=(1, 1))
+        self.status = ClusterStatus(1, {"eip": address}, nodes, members=(N1, N2, N3))
+        self.location = frozenset({INTERFACES[address.holder or ""]})
+        self.stopped_instances: set[str] = set()
+        self.disk = SavedState()
         self.is_dc_idle = self.prediction = True
         self.is_arbiter_down = self.is_churning = False
         self.unreachable: frozenset[str] = frozenset()
         self.ips: tuple[str, ...] = (IP,) if active == "n1" else ()
         self.errors: dict[Task | str, Exception] = {}
-        self.delays: dict[Task, float] = {}
+        self.delays: dict[Task | str, float] = {}
         self.reports: list[NodeReport] = []
         self.changes: list[Change] = []
         self.calls: dict[Task | str, list[float]] = defaultdict(list)
@@ -106,11 +121,13 @@ class Node:
         self.restart()
 
     def restart(self) -> None:
-        """Replace the agent with a new one, which knows nothing yet."""
+        """Replace the agent with a new one, which knows only the saved state."""
         identity = Identity(N1, "eu-central-1", "eu-central-1a", "123456789012", "aws")
         snapshot = Snapshot(self.settings, identity, int(self.now), Cluster("n1"))
+        snapshot = replace(snapshot, status=self.disk.status, saved=self.disk)
         fake: Any = self
-        self.agent = Agent(Store(snapshot, threading.Condition(), self), fake, fake, fake, fake)
+        store = Store(snapshot, threading.Condition(), self)
+        self.agent = Agent(store, fake, fake, fake, fake, fake, fake)
 
     def run(self, seconds: float) -> Node:
         """Let time pass, and run each task whenever it is due."""
@@ -212,7 +229,12 @@ class Node:
         """Make every call to the arbiter fail."""
         self.errors.update(dict.fromkeys(AWS_TASKS, AwsError("timeout", "no response")))
 
-    def _call(self, task: Task) -> None:
+    def set_node(self, instance_id: str, **fields: Any) -> None:
+        """Change the arbiter's state of a node."""
+        nodes = {**self.status.nodes, instance_id: self.status.node(instance_id)._replace(**fields)}
+        self.status = replace(self.status, version=self.status.version + 1, nodes=nodes)
+
+    def _call(self, task: Task | str) -> None:
         self.calls[task].append(self.now)
         if task in self.delays:
             self.run(self.delays[task])
@@ -281,8 +303,7 @@ class Node:
         number = report.incarnation, report.seq
         if self.is_arbiter_down or number <= (self.status.node(N1).last_report or (0, 0)):
             return False
-        nodes = {**self.status.nodes, N1: NodeStatus(report.node_name, number)}
-        self.status = replace(self.status, version=self.status.version + 1, nodes=nodes)
+        self.set_node(N1, name=report.node_name, last_report=number, is_late=False)
         return True
 
     def get_status(self) -> ClusterStatus:
@@ -300,3 +321,24 @@ class Node:
 
     def refresh(self) -> None:
         self.calls["refresh"].append(self.now)
+
+    # The fake EC2 and the fake disk.
+
+    def now_ms(self) -> int:
+        return int(self.time() * 1000)
+
+    def locate(self, _address: AddressStatus, /) -> frozenset[str]:
+        self._call("locate")
+        return self.location
+
+    def is_running(self, instance_id: str) -> bool:
+        return instance_id not in self.stopped_instances
+
+    def move(self, _address: AddressStatus, node: NodeStatus, *, is_dry_run: bool = False) -> None:
+        self._call("dry_run" if is_dry_run else "move")
+        if not is_dry_run:
+            self.location = frozenset({node.interface_id})
+
+    def save(self, state: SavedState) -> None:
+        self._call("save")
+        self.disk = state

@@ -21,7 +21,7 @@ def count_calls(node: Node, seconds: float) -> dict[Task, int]:
     """Let time pass, and return how often each task has called its client meanwhile."""
     node.calls.clear()
     node.run(seconds)
-    return {task: len(node.calls[task]) for task in Task if task is not Task.LINKS}
+    return {task: len(node.calls[task]) for task in Task if task not in (Task.LINKS, Task.FALLBACK)}
 
 
 def test_steady_state_needs_few_calls_and_uses_both_transports() -> None:
@@ -58,13 +58,14 @@ FAULTS: dict[str, tuple[Callable[[Node], object], float]] = {
 @pytest.mark.parametrize("fault", FAULTS)
 def test_lasting_fault_makes_no_task_spin_or_starve(fault: str) -> None:
     cause, interval_seconds = FAULTS[fault]
-    node = Node().run(1)
+    node = Node(fallback="on").run(1)
     cause(node)
     node.run(60.1)
     counts = count_calls(node, 40)
 
     assert node.report.next_report_within_ms == interval_seconds * 1000
     assert counts.pop(Task.SCHEDULER) <= 5
+    assert sum(len(node.calls[name]) for name in ("locate", "move", "dry_run", "save")) <= 30
     sent = counts.pop(Task.FUNCTION_URL), counts.pop(Task.EVENTBRIDGE)
     assert max(sent) <= 40 / interval_seconds <= sum(sent)
     assert counts.pop(Task.DYNAMODB) <= 41
@@ -154,7 +155,7 @@ def test_arrival_of_the_ip_is_noticed_within_a_second_and_closes_the_connections
     node.run(3).ips = (IP,)
     node.calls.clear()
     assert node.run(1).report.public_ips == (IP,)
-    assert len(node.run(30).calls["close"]) == 1
+    assert len(node.run(30).calls["close"]) == 2  # The arbiter's connections, and EC2's.
 
 
 def test_credentials_are_renewed_although_the_public_ips_cannot_be_read() -> None:

@@ -31,6 +31,7 @@ def test_healthy_node_shows_its_service_and_ip(
     assert capsys.readouterr().out.splitlines() == [
         "Node n1 of cluster web: online",
         f"eip: the service's state on this node is running. {IP} is assigned to n1.",
+        "  This node is not moving the IP itself, because the fallback is disabled.",
     ]
     assert print_status(node.settings, as_json=True) == 0
     assert json.loads(capsys.readouterr().out)["resources"]["eip"]["active_node"] == "n1"

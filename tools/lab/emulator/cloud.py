@@ -361,7 +361,7 @@ class AwsEmulator:
         return is_operator and bool(self.stack.parameters.get("RouteTablesRole"))
 
     def _handle_ec2(self, request: Request) -> Reply:
-        authorize(request, self.context)
+        authorize(request, self.context, self.sessions.get(request.principal))
         time.sleep(self._next_latency_seconds(request))
         if reply := self.power.handle_request(request):
             return reply

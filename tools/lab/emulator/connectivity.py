@@ -11,7 +11,7 @@ from __future__ import annotations
 import dataclasses
 import itertools
 import threading
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -37,6 +37,8 @@ class Layout:
         assigns_public_ip: EC2 auto-assigns a public IPv4 address to each node.
         independent: Each node has a path to AWS that Elastic IP moves do not affect, such
             as IPv6 or VPC endpoints.
+        ec2_path: How the nodes reach the EC2 API, which only the fallback and stock agents need:
+            like the other services, only via their public IPv4 address, or not at all.
         mapping_seconds: The time from an association until traffic flows via the Elastic IP.
         new_address_seconds: The time until a node gets the new auto-assigned address.
         metadata_lag_seconds: How far instance metadata lags behind an association.
@@ -46,6 +48,7 @@ class Layout:
     name: str
     assigns_public_ip: bool = False
     independent: bool = False
+    ec2_path: Literal["shared", "public-ipv4", "none"] = "shared"
     mapping_seconds: float = MAPPING_SECONDS
     new_address_seconds: float = NEW_ADDRESS_SECONDS
     metadata_lag_seconds: float = METADATA_LAG_SECONDS
@@ -57,7 +60,11 @@ LAYOUTS = {
     for layout in (
         # Auto-assigned IPv4 addresses plus IPv6, as in examples/cluster.
         Layout("dual-stack", assigns_public_ip=True, independent=True),
+        # The same in a region in which EC2 has no dual-stack endpoint.
+        Layout("ipv4-only-ec2", assigns_public_ip=True, independent=True, ec2_path="public-ipv4"),
+        # A NAT gateway, or VPC endpoints that include one for EC2.
         Layout("private", independent=True),
+        Layout("private-without-ec2", independent=True, ec2_path="none"),
     )
 }
 
@@ -72,11 +79,17 @@ class AutoAssignedIps:
         layout: How the nodes reach AWS.
         scheduler: Runs the delayed changes.
         on_reassigned: Called after a node gets a new auto-assigned address.
+        set_ec2_reachable: Called with a node's name and whether the node can reach the EC2 API.
     """
 
     def __init__(
-        self, layout: Layout, scheduler: Scheduler, on_reassigned: Callable[[], None]
+        self,
+        layout: Layout,
+        scheduler: Scheduler,
+        on_reassigned: Callable[[], None],
+        set_ec2_reachable: Callable[[str, bool], None],
     ) -> None:
+        self._set_ec2_reachable = set_ec2_reachable
         self._layout, self._scheduler, self._on_reassigned = layout, scheduler, on_reassigned
         self._lock = threading.Lock()
         self._numbers = itertools.count(1)
@@ -89,6 +102,7 @@ class AutoAssignedIps:
         """Give each node the address that it gets at launch."""
         for node in nodes:
             self._assign(node)
+            self._set_ec2_reachable(node, self._layout.ec2_path != "none")
 
     def get(self, node: str) -> str | None:
         """Return the node's auto-assigned address, if it has one."""
@@ -124,17 +138,18 @@ class AutoAssignedIps:
         with self._lock:
             self._addresses.pop(node, None)
             change = self._changes[node] = self._changes.get(node, 0) + 1
-        if self._layout.assigns_public_ip and not self._layout.independent:
-            self.on_connectivity_change(node, False)
+        self._set_public_ipv4(node, is_working=False)
         return change
 
     def _restore_connectivity(self, node: str, change: int) -> None:
-        if (
-            self._is_latest_change(node, change)
-            and self._layout.assigns_public_ip
-            and not self._layout.independent
-        ):
-            self.on_connectivity_change(node, True)
+        if self._is_latest_change(node, change):
+            self._set_public_ipv4(node, is_working=True)
+
+    def _set_public_ipv4(self, node: str, *, is_working: bool) -> None:
+        if self._layout.assigns_public_ip and not self._layout.independent:
+            self.on_connectivity_change(node, is_working)
+        if self._layout.ec2_path == "public-ipv4":
+            self._set_ec2_reachable(node, is_working)
 
     def _is_latest_change(self, node: str, change: int) -> bool:
         with self._lock:

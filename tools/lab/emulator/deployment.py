@@ -47,6 +47,8 @@ class StackContext:
     """Maps each function name to the ARN of its role."""
     policies: dict[str, list[Any]] = dataclasses.field(default_factory=dict)
     """Maps each role ARN to its inline policies."""
+    role_names: dict[str, str] = dataclasses.field(default_factory=dict)
+    """Maps each instance profile's ARN and each instance's ID to the name of its role."""
 
     def arn(self, service: str, resource: str) -> str:
         """Return the ARN of a resource in this account and Region."""

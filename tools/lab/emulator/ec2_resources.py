@@ -183,7 +183,7 @@ def _create_launch_template(request: ResourceRequest) -> RefAndAttributes:
 def _create_instance(request: ResourceRequest) -> RefAndAttributes:
     """Launch an instance with all settings of its launch template. Moto applies only some.
 
-    The instance profile is omitted, because stacks do not create real IAM resources.
+    The instance profile is only recorded, because stacks do not create real IAM resources.
     """
     request.allow_only("LaunchTemplate", "SubnetId", "PrivateIpAddress", "SourceDestCheck", "Tags")
     properties = dict(request.properties)
@@ -195,7 +195,7 @@ def _create_instance(request: ResourceRequest) -> RefAndAttributes:
         Versions=[str(launch_template["Version"])],
     )["LaunchTemplateVersions"]
     data = dict(version["LaunchTemplateData"])
-    data.pop("IamInstanceProfile", None)
+    profile_arn = data.pop("IamInstanceProfile", {}).get("Arn")
     if "UserData" in data:
         data["UserData"] = base64.b64decode(data["UserData"]).decode()
     specifications = list(data.pop("TagSpecifications", []))
@@ -213,6 +213,8 @@ def _create_instance(request: ResourceRequest) -> RefAndAttributes:
         MaxCount=1,
         TagSpecifications=specifications,
     )["Instances"][0]
+    if role := request.context.role_names.get(profile_arn):
+        request.context.role_names[instance["InstanceId"]] = role
     for specification in specifications:
         is_interface = specification["ResourceType"] == "network-interface"
         if is_interface and request.context.assumptions.launch_template_tags_interfaces:

@@ -59,6 +59,7 @@ class FaultSwitch:
         self._lock = threading.Lock()
         self._faults: list[Fault] = []
         self._broken_at: dict[str, float] = {}
+        self._missing_routes: dict[tuple[str, str], Fault] = {}
         self._default_describe_lag_seconds = 0.0
         self.describe_lag_seconds = 0.0
         """How far EC2's Describe calls lag behind the actual state."""
@@ -141,13 +142,25 @@ class FaultSwitch:
         with self._lock:
             return opened_at < self._broken_at.get(principal, 0.0)
 
+    def set_reachable(self, principal: str, service: str, *, is_reachable: bool) -> None:
+        """Set whether a caller has a route to a service. Without one, its calls hang.
+
+        This is a property of the network layout, so `clear()` does not change it.
+        """
+        with self._lock:
+            if not is_reachable:
+                fault = Fault("blackhole", principal, service, "*", "*", "", 0, 0.0, None)
+                self._missing_routes.setdefault((principal, service), fault)
+            elif (principal, service) in self._missing_routes:
+                self._missing_routes.pop((principal, service)).clear()
+
     def take(
         self, principal: str, service: str, operation: str, resource: str = ""
     ) -> Fault | None:
         """Return the fault that applies to a call, if any, and count the hit."""
         with self._lock:
             self._faults = [f for f in self._faults if not f.ended.is_set() and f.remaining != 0]
-            for fault in self._faults:
+            for fault in (*self._missing_routes.values(), *self._faults):
                 if (
                     fnmatchcase(principal, fault.principal)
                     and fnmatchcase(service, fault.service)

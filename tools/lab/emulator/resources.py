@@ -19,7 +19,7 @@ from tools.lab.emulator.runtime import FunctionSpec
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-_IAM = "policies are stored, but are evaluated only for Elastic IP moves and encrypted topics"
+_IAM = "policies are stored, but only the calls that `role_policies` lists are evaluated"
 RECORDED_ONLY = {
     "AWS::IAM::Role": _IAM,
     "AWS::IAM::Policy": _IAM,
@@ -44,11 +44,17 @@ def record(request: ResourceRequest) -> RefAndAttributes:
     if request.type == "AWS::IAM::ManagedPolicy":
         arn = f"arn:aws:iam::{account}:policy/{request.name('ManagedPolicyName')}"
         return arn, {"PolicyArn": arn}
+    if request.type == "AWS::IAM::Policy":
+        for role in request.properties.get("Roles", []):
+            policies = request.context.policies[f"arn:aws:iam::{account}:role/{role}"]
+            policies.append(request.properties)
     kinds = {"AWS::IAM::Role": "role", "AWS::IAM::InstanceProfile": "instance-profile"}
     if kind := kinds.get(request.type):
         name = request.name("RoleName" if kind == "role" else "InstanceProfileName")
         arn = f"arn:aws:iam::{account}:{kind}/{name}"
-        request.context.policies[arn] = request.properties.get("Policies", [])
+        request.context.policies[arn] = list(request.properties.get("Policies", []))
+        for role in request.properties.get("Roles", []):
+            request.context.role_names[arn] = role
         return name, {"Arn": arn, "RoleId": f"AROA{name}"}
     return name, {}
 

@@ -1,58 +1,68 @@
-"""Evaluation of the IAM policies for moving Elastic IPs and for publishing to encrypted topics.
+"""Evaluation of the IAM policies of the functions' and the nodes' roles.
 
-The statements come from the function's role in the template. AWS does not document which resources
-EC2 authorizes for each form of the call, so `Assumptions` configures that.
+Every EC2 call of a node is evaluated. Of a function's calls, only moves of Elastic IPs and messages
+to encrypted topics are. AWS does not document which resources EC2 authorizes for each form of
+`AssociateAddress`, so `Assumptions` configures that.
 """
 
 from __future__ import annotations
 
+import json
+import re
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qsl
 
 from moto.ec2.exceptions import EC2ClientError
 from moto.ec2.models import ec2_backends
+from moto.iam.models import iam_backends
 from moto.sns.models import sns_backends
 
 from tools.lab.emulator import moto_services
 from tools.lab.emulator.wire import WireError
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
     from tools.lab.emulator.assumptions import Assumptions
     from tools.lab.emulator.deployment import StackContext
     from tools.lab.emulator.wire import Request
 
-_TAG = "aws:ResourceTag/"
-_VIA_SERVICE = "kms:ViaService"
+_TAG_PREFIXES = ("aws:ResourceTag/", "ec2:ResourceTag/")
+_VIA_SERVICE, _SOURCE_INSTANCE = "kms:ViaService", "ec2:SourceInstanceARN"
+_ADDRESS_OPERATIONS = ("AssociateAddress", "DisassociateAddress")
+_VARIABLE = re.compile(r"\$\{([^}]+)\}")
 
 
-def authorize(request: Request, context: StackContext) -> None:
-    """Check an Elastic IP call against the function's role. Other callers are not restricted.
+def authorize(request: Request, context: StackContext, session: str | None) -> None:
+    """Check an EC2 call, including a dry run, against the caller's role.
+
+    Args:
+        request: The call. Callers other than nodes and functions are not restricted.
+        context: The account's stacks.
+        session: `role/instance ID` if the caller is a node.
 
     Raises:
         WireError: `UnauthorizedOperation`.
     """
-    role = context.function_roles.get(request.headers.get("x-amz-security-token", ""))
-    if role is None or request.operation not in {"AssociateAddress", "DisassociateAddress"}:
-        return
-    statements = _list_statements(context, role)
-    backend: Any = ec2_backends[context.account_id][context.region]
-    with moto_services.get_lock("ec2"):
-        try:
-            resources = _list_resources(
-                backend, dict(parse_qsl(request.body.decode())), context.assumptions
+    caller_keys = {}
+    if session:
+        name, _, instance_id = session.partition("/")
+        statements = _list_statements(context, f"arn:aws:iam::{context.account_id}:role/{name}")
+        if context.assumptions.credentials_identify_instance:
+            caller_keys[_SOURCE_INSTANCE] = context.arn("ec2", f"instance/{instance_id}")
+    else:
+        role = context.function_roles.get(request.headers.get("x-amz-security-token", ""))
+        if role is None or request.operation not in _ADDRESS_OPERATIONS:
+            return
+        statements = _list_statements(context, role)
+    for arn, tag_keys in _describe_resources(request, context).items():
+        if not _is_allowed(statements, f"ec2:{request.operation}", arn, tag_keys | caller_keys):
+            message = (
+                "You are not authorized to perform this operation. No policy allows"
+                f" ec2:{request.operation} on resource: {arn}"
             )
-        except EC2ClientError:
-            return  # Let the operation itself report the missing resource.
-        for resource in resources:
-            descriptions = backend.describe_tags({"resource-id": [resource.partition("/")[2]]})
-            tags = {_TAG + tag["key"]: tag["value"] for tag in descriptions}
-            arn = context.arn("ec2", resource)
-            if not any(_allows(s, f"ec2:{request.operation}", arn, tags) for s in statements):
-                message = f"You are not authorized to perform this operation on resource: {arn}"
-                raise WireError("UnauthorizedOperation", message, 403)
+            raise WireError("UnauthorizedOperation", message, 403)
 
 
 def authorize_key_use(request: Request, context: StackContext) -> None:
@@ -70,16 +80,53 @@ def authorize_key_use(request: Request, context: StackContext) -> None:
         return
     via_sns = {_VIA_SERVICE: f"sns.{context.region}.amazonaws.com"}
     for action in ("kms:GenerateDataKey", "kms:Decrypt"):
-        if not any(_allows(s, action, key, via_sns) for s in _list_statements(context, role)):
+        if not _is_allowed(_list_statements(context, role), action, key, via_sns):
             raise WireError("KMSAccessDenied", f"{role} is not authorized to perform: {action}")
 
 
-def _list_statements(context: StackContext, role: str) -> list[Any]:
-    policies = context.policies[role]
-    return [each for policy in policies for each in policy["PolicyDocument"]["Statement"]]
+def _list_statements(context: StackContext, role_arn: str) -> list[Any]:
+    """Return a role's statements, whether a stack or the IAM API created the role."""
+    documents = [policy["PolicyDocument"] for policy in context.policies.get(role_arn, ())]
+    with moto_services.get_lock("iam"):
+        for role in iam_backends[context.account_id]["global"].get_roles():
+            if role.name == role_arn.rpartition("/")[2]:
+                documents += map(json.loads, role.policies.values())
+                documents += [
+                    json.loads(version.document)
+                    for policy in role.managed_policies.values()
+                    for version in policy.versions
+                    if version.is_default
+                ]
+    return [each for document in documents for each in _as_list(document["Statement"])]
 
 
-def _list_resources(backend: Any, params: Mapping[str, str], assumptions: Assumptions) -> list[str]:
+def _describe_resources(request: Request, context: StackContext) -> dict[str, dict[str, str]]:
+    """Map the ARN of each resource that EC2 authorizes for a call to the keys for its tags."""
+    params = dict(parse_qsl(request.body.decode()))
+    backend: Any = ec2_backends[context.account_id][context.region]
+    with moto_services.get_lock("ec2"):
+        if request.operation in _ADDRESS_OPERATIONS:
+            try:
+                resources = _list_address_resources(backend, params, context.assumptions)
+            except EC2ClientError:
+                return {}  # Let the operation itself report the missing resource.
+        elif request.operation in ("CreateRoute", "ReplaceRoute", "DeleteRoute"):
+            resources = [f"route-table/{params.get('RouteTableId')}"]
+        else:
+            return {"*": {}}  # Only a statement for all resources allows the other operations.
+        return {
+            context.arn("ec2", resource): {
+                prefix + tag["key"]: tag["value"]
+                for tag in backend.describe_tags({"resource-id": [resource.partition("/")[2]]})
+                for prefix in _TAG_PREFIXES
+            }
+            for resource in resources
+        }
+
+
+def _list_address_resources(
+    backend: Any, params: Mapping[str, str], assumptions: Assumptions
+) -> list[str]:
     if "AssociationId" in params:
         address = backend.address_by_association([params["AssociationId"]])[0]
         return [f"elastic-ip/{address.allocation_id}", f"network-interface/{address.eni.id}"]
@@ -98,27 +145,43 @@ def _list_resources(backend: Any, params: Mapping[str, str], assumptions: Assump
     return resources
 
 
-def _allows(statement: Mapping[str, Any], action: str, arn: str, values: Mapping[str, str]) -> bool:
-    def matches(name: str, value: str) -> bool:
-        patterns = statement[name]
-        listed = [patterns] if isinstance(patterns, str) else patterns
-        return any(fnmatchcase(value, pattern) for pattern in listed)
-
-    if not (matches("Action", action) and matches("Resource", arn)):
-        return False
-    return all(
-        _is_condition_met(operator, key, expected, values)
-        for operator, keys in statement.get("Condition", {}).items()
-        for key, expected in keys.items()
-    )
+def _is_allowed(statements: Sequence[Any], action: str, arn: str, keys: Mapping[str, str]) -> bool:
+    effects = {each["Effect"] for each in statements if _applies(each, action, arn, keys)}
+    return effects == {"Allow"}
 
 
-def _is_condition_met(operator: str, key: str, expected: Any, values: Mapping[str, str]) -> bool:
-    value = values.get(key)
-    if (operator, key) == ("StringEquals", _VIA_SERVICE):
-        return value in ([expected] if isinstance(expected, str) else expected)
-    if not key.startswith(_TAG) or operator not in {"Null", "StringEqualsIfExists"}:
-        raise WireError("NotImplemented", f"the emulator cannot evaluate {operator} of {key}", 501)
+def _applies(statement: Mapping[str, Any], action: str, arn: str, keys: Mapping[str, str]) -> bool:
     return (
-        (value is None) == (expected == "true") if operator == "Null" else value in {None, expected}
+        any(fnmatchcase(action, pattern) for pattern in _as_list(statement["Action"]))
+        and any(fnmatchcase(arn, pattern) for pattern in _expand(statement["Resource"], keys))
+        and all(
+            _is_condition_met(operator, key, _expand(expected, keys), keys.get(key))
+            for operator, conditions in statement.get("Condition", {}).items()
+            for key, expected in conditions.items()
+        )
     )
+
+
+def _is_condition_met(operator: str, key: str, expected: Sequence[str], value: str | None) -> bool:
+    if key.startswith(_TAG_PREFIXES) or key in (_VIA_SERVICE, _SOURCE_INSTANCE):
+        match operator:
+            case "Null":
+                return (value is None) == ("true" in expected)
+            case "StringEquals" | "ArnEquals":
+                return value in expected
+            case "StringEqualsIfExists":
+                return value is None or value in expected
+    raise WireError("NotImplemented", f"the emulator cannot evaluate {operator} of {key}", 501)
+
+
+def _expand(values: str | list[str], keys: Mapping[str, str]) -> list[str]:
+    """Substitute policy variables. As in IAM, a value with an unset variable matches nothing."""
+    return [
+        _VARIABLE.sub(lambda variable: keys[variable[1]], value)
+        for value in _as_list(values)
+        if keys.keys() >= set(_VARIABLE.findall(value))
+    ]
+
+
+def _as_list(value: Any) -> list[Any]:
+    return value if isinstance(value, list) else [value]

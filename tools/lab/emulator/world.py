@@ -13,6 +13,8 @@ import threading
 from ipaddress import IPv4Address
 from typing import TYPE_CHECKING, Any
 
+from eip_arbiter_cli import fallback
+
 from tools.lab.emulator import overlays as routes
 from tools.lab.emulator.connectivity import NO_LAG, AutoAssignedIps, Layout
 from tools.lab.emulator.journal import Entry, Move, Reroute
@@ -68,6 +70,7 @@ class World:
         aws: A running emulator.
         metadata_dir: The directory for the nodes' metadata files.
         cluster_id: The value of the `eip-arbiter:cluster` tag.
+        role: The name of the nodes' IAM role. It allows no EC2 call until a policy is added.
         node_names: The nodes, which are placed in zones a, b and c in turn.
         resources: The Pacemaker resources that get an Elastic IP. The first uses each node's
             primary private IP, and each of the others uses a secondary private IP.
@@ -81,6 +84,7 @@ class World:
     nodes: dict[str, Node]
     addresses: dict[str, Address]
     overlays: dict[str, Overlay]
+    role: str
     _first_private_ip_index = 0
     _macs: Mapping[str, str]
     _ec2: Any
@@ -91,6 +95,7 @@ class World:
         metadata_dir: Path,
         *,
         cluster_id: str = "demo",
+        role: str = NODE_ROLE,
         node_names: Sequence[str] = ("n1", "n2"),
         resources: Sequence[str] = ("eip",),
         uses_primary_private_ip: bool = True,
@@ -100,7 +105,7 @@ class World:
         layout: Layout = NO_LAG,
     ) -> None:
         self._initialize(aws, metadata_dir, cluster_id, layout)
-        self._macs = macs or {}
+        self._macs, self.role = macs or {}, role
         vpc_id = self._ec2.create_vpc(CidrBlock="10.0.0.0/16")["Vpc"]["VpcId"]
         gateway = self._ec2.create_internet_gateway()["InternetGateway"]["InternetGatewayId"]
         self._ec2.attach_internet_gateway(InternetGatewayId=gateway, VpcId=vpc_id)
@@ -150,7 +155,10 @@ class World:
         self._written_version = 0
         # Maps each allocation ID to its interface ID, private IP and public IP.
         self._associations: dict[str, tuple[str, str, str]] = {}
-        self.auto_ips = AutoAssignedIps(layout, aws.scheduler, self._refresh_metadata)
+        self.auto_ips = AutoAssignedIps(
+            layout, aws.scheduler, self._refresh_metadata, self._set_ec2_reachable
+        )
+        self._has_fallback = False
         self._metadata_dir = metadata_dir
         metadata_dir.mkdir(parents=True, exist_ok=True)
 
@@ -180,7 +188,46 @@ class World:
             self.nodes[name] = node
             version, associations = self._next_version(), dict(self._associations)
         self._write_metadata(version, associations)
+        if self._has_fallback:
+            self.enable_fallback()
         return node
+
+    def enable_fallback(self) -> None:
+        """Give the nodes, and their later replacements, the permissions that `join` gives them."""
+        self._has_fallback = True
+        for node in self.nodes.values():
+            self._ec2.create_tags(
+                Resources=[node.instance_id, node.interface_id],
+                Tags=_format_tags({fallback.TAG_INSTANCE_ARN: node.arn}),
+            )
+        policy = fallback.build_policy(
+            f"arn:aws:ec2:{self._aws.region}:{self._aws.account_id}",
+            self.cluster_id,
+            [address.allocation_id for address in self.addresses.values()],
+            {table for overlay in self.overlays.values() for table in overlay.tables},
+        )
+        self._put_policy(fallback.get_policy_name(self._aws.region, self.cluster_id), policy)
+
+    def revoke_fallback(self) -> None:
+        """Delete the fallback's policy from the nodes' role, if the role has it."""
+        self._has_fallback = False
+        iam = self._aws.client("iam", "lab")
+        name = fallback.get_policy_name(self._aws.region, self.cluster_id)
+        with contextlib.suppress(iam.exceptions.NoSuchEntityException):
+            iam.delete_role_policy(RoleName=self.role, PolicyName=name)
+
+    def allow_actions(self, policy_name: str, *actions: str) -> None:
+        """Allow the nodes to perform actions, such as `ec2:StopInstances`, on all resources."""
+        statement = {"Effect": "Allow", "Action": list(actions), "Resource": "*"}
+        self._put_policy(policy_name, {"Version": "2012-10-17", "Statement": [statement]})
+
+    def _put_policy(self, name: str, document: Mapping[str, Any]) -> None:
+        iam = self._aws.client("iam", "lab")
+        with contextlib.suppress(iam.exceptions.EntityAlreadyExistsException):
+            iam.create_role(RoleName=self.role, AssumeRolePolicyDocument="{}")
+        iam.put_role_policy(
+            RoleName=self.role, PolicyName=name, PolicyDocument=json.dumps(document)
+        )
 
     def _launch_node(self, name: str, index: int, ip_offset: int = 0) -> Node:
         zone = index % len(self._subnets)
@@ -218,7 +265,7 @@ class World:
         """Register the role session for an EC2 instance description and return its `Node`."""
         instance_id, interface = instance["InstanceId"], instance["NetworkInterfaces"][0]
         principal = name.partition(".")[0]  # An access key ID cannot contain dots.
-        self._aws.sessions[principal] = f"{NODE_ROLE}/{instance_id}"
+        self._aws.sessions[principal] = f"{self.role}/{instance_id}"
         return Node(
             name=name,
             instance_id=instance_id,
@@ -290,9 +337,11 @@ class World:
             )
 
     def make_unmanaged(self, role: str = NODE_ROLE) -> None:
-        """Prepare for `eip-arbiter join`: delete our tags and attach a role with no policies."""
+        """Prepare for `eip-arbiter join`: delete our tags and policy, and attach the role."""
+        self.revoke_fallback()
+        self.role = role
         iam, policy = self._aws.client("iam", "lab"), self._aws.outputs["NodePolicyArn"]
-        # The emulator does not evaluate these documents, so their content does not matter.
+        # The emulator evaluates only a node's EC2 calls, and the node policy allows none.
         statement = {"Effect": "Allow", "Action": "events:PutEvents", "Resource": "*"}
         document = json.dumps({"Version": "2012-10-17", "Statement": [statement]})
         with contextlib.suppress(iam.exceptions.EntityAlreadyExistsException):
@@ -300,12 +349,14 @@ class World:
         profile = f"profile-of-{role}"
         with contextlib.suppress(iam.exceptions.EntityAlreadyExistsException):
             iam.create_role(RoleName=role, AssumeRolePolicyDocument="{}")
+        with contextlib.suppress(iam.exceptions.EntityAlreadyExistsException):
             iam.create_instance_profile(InstanceProfileName=profile)
             iam.add_role_to_instance_profile(InstanceProfileName=profile, RoleName=role)
         ids = [address.allocation_id for address in self.addresses.values()]
         ids += {table for overlay in self.overlays.values() for table in overlay.tables}
         for node in self.nodes.values():
             ids += [node.instance_id, node.interface_id]
+            self._aws.sessions[node.principal] = f"{role}/{node.instance_id}"
             self._ec2.associate_iam_instance_profile(
                 InstanceId=node.instance_id, IamInstanceProfile={"Name": profile}
             )
@@ -391,6 +442,9 @@ class World:
             if primary == after:
                 self.auto_ips.on_eip_associated(node.name)
 
+    def _set_ec2_reachable(self, node: str, is_reachable: bool) -> None:
+        self._aws.faults.set_reachable(self.nodes[node].principal, "ec2", is_reachable=is_reachable)
+
     def _refresh_metadata(self) -> None:
         with self._lock:
             version, associations = self._next_version(), dict(self._associations)
@@ -427,7 +481,7 @@ class World:
                     "private_ips": node.private_ips,
                     "mac": node.mac,
                     "interface_id": node.interface_id,
-                    "role": NODE_ROLE,
+                    "role": self.role,
                     "access_key_id": key,
                     "secret_access_key": secret,
                     "public_ips": public,
@@ -465,6 +519,7 @@ class StackWorld(World):
         }
         for name, instance_id in instances.items():
             instance = by_id[instance_id]
+            self.role = aws.context.role_names.get(instance_id, NODE_ROLE)
             listed = instance["NetworkInterfaces"][0]["PrivateIpAddresses"]
             private_ips = sorted((p["PrivateIpAddress"] for p in listed), key=IPv4Address)
             self.nodes[name] = self._register_node(name, instance, private_ips)

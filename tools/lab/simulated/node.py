@@ -47,17 +47,19 @@ class SimulatedNode:
         folder: Contains the node's configuration and logs.
         config: The agent's configuration file.
         run_dir: The agent's `run_dir`, which does not survive a power loss.
+        state_dir: The agent's `state_dir`, which does.
         is_powered_on: Whether the node is powered on.
         status: The status that the agent reads.
     """
 
     def __init__(self, folder: Path) -> None:
         self.folder, self.config, self.run_dir = folder, folder / "eip-agent.conf", folder / "run"
+        self.state_dir = folder / "state"
         self.is_powered_on = False
         self.status = NodeStatus()
         self._processes: list[subprocess.Popen[bytes]] = []
         self._changes, self._changes_read = folder / "changes.jsonl", 0
-        folder.mkdir(parents=True, exist_ok=True)
+        self.state_dir.mkdir(parents=True, exist_ok=True)
         self._changes.touch()
         self.write_status(self.status)
 

@@ -10,6 +10,7 @@ Terms:
 - A node *claims* a floating IP when Pacemaker starts or runs the followed resource on that node.
 - The arbiter *grants* the IP to one node, which becomes the *active node*.
 - A *failover request* is an operator's request to move an IP to a particular node.
+- The *fallback* lets a node move an IP to itself while the arbiter is down.
 
 `events/node-report.schema.json` defines the format.
 """
@@ -32,7 +33,7 @@ from eip_contract.validation import (
     format_untrusted,
 )
 
-SCHEMA_VERSION = 5
+SCHEMA_VERSION = 6
 """The version of both the report and the state item. Raise it whenever either format changes."""
 
 DETAIL_TYPE = "Node Report"
@@ -128,6 +129,8 @@ class ResourceState:
         is_missing: Pacemaker has no resource with this name.
         is_presumed_stopped: `state` is unknown, but the resource is probably not running, because
             the agent has not seen Pacemaker run since the node booted.
+        fallback_moved_at_ms: When this node last moved the IP to itself, in milliseconds since the
+            epoch by AWS's clock. It is 0 if the arbiter has already recorded that move.
     """
 
     state: str
@@ -138,6 +141,7 @@ class ResourceState:
     failed_resource: str = ""
     is_missing: bool = False
     is_presumed_stopped: bool = False
+    fallback_moved_at_ms: int = 0
 
     def to_detail(self) -> dict[str, Any]:
         """Return the resource's JSON object for a report, without the fields that are not set."""
@@ -150,6 +154,7 @@ class ResourceState:
             "failed_resource": self.failed_resource or None,
             "is_missing": self.is_missing or None,
             "is_presumed_stopped": self.is_presumed_stopped or None,
+            "fallback_moved_at_ms": self.fallback_moved_at_ms or None,
         }
         return {name: value for name, value in detail.items() if value is not None}
 
@@ -225,6 +230,9 @@ class NodeReport:
             `awseip`.
         fencing: One of `FENCING_STATES` for each node that is unclean or offline, by name. It is
             empty if fencing is disabled.
+        has_fallback: Whether the fallback is enabled on this node.
+        fallback_error: Why the enabled fallback is not known to work, or "" if its last check has
+            passed. The text is only for display.
     """
 
     cluster_id: str
@@ -248,6 +256,8 @@ class NodeReport:
     externally_managed: tuple[str, ...] = ()
     absent_peers: tuple[str, ...] = ()
     fencing: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    has_fallback: bool = False
+    fallback_error: str = ""
 
     @property
     def opens_challenge(self) -> bool:
@@ -267,6 +277,8 @@ class NodeReport:
             "fencing": dict(self.fencing),
             "externally_managed": list(self.externally_managed),
             "corosync_cluster": self.corosync_cluster,
+            "has_fallback": self.has_fallback,
+            "fallback_error": self.fallback_error,
         }
         return {
             "schema_version": SCHEMA_VERSION,
@@ -333,6 +345,12 @@ def parse_report(detail: Any) -> NodeReport:
         corosync_cluster=reader.read_string("corosync_cluster") if has_corosync_cluster else "",
         fencing=read_fencing(reader.read_object("fencing", MAX_NODES)),
         externally_managed=reader.read_strings("externally_managed", NAME_PATTERN, MAX_RESOURCES),
+        has_fallback=reader.has("has_fallback") and reader.read_boolean("has_fallback"),
+        fallback_error=(
+            reader.read_string("fallback_error", TEXT_PATTERN)
+            if reader.has("fallback_error")
+            else ""
+        ),
     )
     for resource in report.pending_claims:
         if resource not in report.resources:
@@ -389,6 +407,11 @@ def _read_resource(resource: FieldReader) -> ResourceState:
         is_missing=resource.has("is_missing") and resource.read_boolean("is_missing"),
         is_presumed_stopped=(
             resource.has("is_presumed_stopped") and resource.read_boolean("is_presumed_stopped")
+        ),
+        fallback_moved_at_ms=(
+            resource.read_integer("fallback_moved_at_ms")
+            if resource.has("fallback_moved_at_ms")
+            else 0
         ),
     )
 

@@ -42,6 +42,8 @@ TABLE_ID = "id"
 can be compared only if this ID is the same."""
 TOMBSTONES = "fo"
 """The last report numbers of removed nodes, by instance ID. Absent until a node is removed."""
+MEMBERSHIP, MEMBERS = "w", "m"
+"""The cluster's membership record, and its list of confirmed members. Both are absent if empty."""
 
 # Keys of an entry in `NODES`, which has the EC2 data of each instance. See `NodeStatus`.
 INTERFACE = "e"
@@ -63,6 +65,11 @@ SEQ = "s"
 DELAY = "l"
 """How long the report took to reach the arbiter, in milliseconds."""
 NODE_NAME = "n"
+PARTITION_MEMBERS = "m"
+SUSPECTS = "u"
+"""Absent if the node can reach all of its peers."""
+RESOURCES, RESOURCE_STATE = "k", "s"
+"""The followed resources by name, and the key of each resource's state on the node."""
 
 # Keys of an entry in `ADDRESSES`, which has the floating IP of each resource. See `AddressStatus`.
 ALLOCATION = "al"
@@ -76,6 +83,9 @@ KIND = "kd"
 REQUEST = "o"
 CLAIMANT = "cl"
 """The ID of an instance that claims the IP in a split-brain. Absent if there is none."""
+IS_FOREIGN = "fo"
+FALLBACK_MOVES = "fm"
+"""Absent until a node has moved the IP to itself."""
 
 # Keys of the failover request in `REQUEST`.
 REQUEST_ID = "id"
@@ -113,6 +123,9 @@ class AddressStatus:
         allocation_id: The Elastic IP's allocation ID, or an ID for an overlay IP's routes.
         is_contested: Another node claims the IP while the holder still reports being active. The
             holder must then keep reporting at the fast interval to show that it is alive.
+        is_foreign: The IP has never been granted, and is in use outside the cluster.
+        fallback_moves: The last `fallback_moved_at_ms` that the arbiter has recorded for each node,
+            by instance ID.
     """
 
     resource: str
@@ -127,6 +140,8 @@ class AddressStatus:
     private_ip_index: int = 0
     allocation_id: str = ""
     is_contested: bool = False
+    is_foreign: bool = False
+    fallback_moves: Mapping[str, int] = field(default_factory=dict)
 
     @property
     def elastic_ip(self) -> str:
@@ -157,6 +172,8 @@ class NodeStatus(NamedTuple):
         source_dest_check_off: EC2's source/destination check is off, as an overlay IP requires.
         primary_private_ip: The primary private IP, or "" if it is the first of `private_ips`.
         missing_private_ips: The entries of `private_ips` that are not assigned to the interface.
+        reachable_nodes: The names of the nodes that this node could reach in its last report.
+        active_resources: The followed resources that were starting or started in that report.
     """
 
     name: str = ""
@@ -170,6 +187,8 @@ class NodeStatus(NamedTuple):
     source_dest_check_off: bool = False
     primary_private_ip: str = ""
     missing_private_ips: tuple[str, ...] = ()
+    reachable_nodes: tuple[str, ...] = ()
+    active_resources: tuple[str, ...] = ()
 
 
 def get_private_ip(private_ips: tuple[str, ...], index: int) -> str:
@@ -201,6 +220,7 @@ class ClusterStatus:
         nodes: The nodes that are registered or have a report, by instance ID.
         table_id: A random ID that changes if the item is created again, which resets the terms.
         tombstones: The last `(incarnation, seq)` of each removed node, by instance ID.
+        members: The IDs of the instances that have shared a Corosync membership with a member.
         item: The state item that these values were read from, in DynamoDB's JSON.
     """
 
@@ -209,6 +229,7 @@ class ClusterStatus:
     nodes: Mapping[str, NodeStatus]
     table_id: str = ""
     tombstones: Mapping[str, tuple[int, int]] = field(default_factory=dict)
+    members: tuple[str, ...] = ()
     item: Mapping[str, Any] = field(default_factory=dict, compare=False, repr=False)
 
     def node(self, instance_id: str | None) -> NodeStatus:
@@ -332,6 +353,14 @@ def read_plain_status(item: Mapping[str, Any]) -> ClusterStatus:
             name=_require_str(record[NODE_NAME]),
             last_report=_read_report_number(record),
             is_late=record.get(DELAY, 0) > MAX_DELAY_MS,
+            reachable_nodes=tuple(
+                name for name in record[PARTITION_MEMBERS] if name not in record.get(SUSPECTS, {})
+            ),
+            active_resources=tuple(
+                name
+                for name, resource in record[RESOURCES].items()
+                if resource[RESOURCE_STATE] in ("starting", "started")
+            ),
         )
     tombstones = item.get(TOMBSTONES, {})
     return ClusterStatus(
@@ -340,6 +369,7 @@ def read_plain_status(item: Mapping[str, Any]) -> ClusterStatus:
         nodes=nodes,
         table_id=_require_str(item.get(TABLE_ID, "")),
         tombstones={node: _read_report_number(record) for node, record in tombstones.items()},
+        members=tuple(map(_require_str, item.get(MEMBERSHIP, {}).get(MEMBERS, ()))),
     )
 
 
@@ -359,6 +389,8 @@ def _read_address(resource: str, record: Mapping[str, Any]) -> AddressStatus:
         private_ip_index=_require_int(record.get(PRIVATE_IP_INDEX, 0)),
         allocation_id=_require_str(record.get(ALLOCATION, "")),
         is_contested=bool(record.get(CLAIMANT)),
+        is_foreign=bool(record.get(IS_FOREIGN)),
+        fallback_moves=dict(record.get(FALLBACK_MOVES, {})),
     )
 
 

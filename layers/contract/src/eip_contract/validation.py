@@ -134,6 +134,11 @@ def format_untrusted(value: Any) -> str:
     return text if len(text) <= MAX_DISPLAY_CHARACTERS else f"{text[:MAX_DISPLAY_CHARACTERS]}..."
 
 
+def to_valid_text(text: str) -> str:
+    """Return the text, shortened and with characters replaced as `TEXT_PATTERN` requires."""
+    return re.sub("[^ -~]", "?", text)[:120]
+
+
 def parse_json_object(text: str | bytes) -> dict[str, Any]:
     """Parse an untrusted JSON object.
 

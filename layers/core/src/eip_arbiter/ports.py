@@ -115,6 +115,7 @@ class Store(Protocol):
 
         A report can continue the node's challenge more than `liveness.MAX_REPORT_GAP_MS` after the
         previous report. The same write must then store the result of `liveness.record_gap`.
+        If `liveness.is_resuming` applies, it must also set `ClusterState.resumed_at_ms`.
 
         Args:
             report: The node's report.

@@ -1,4 +1,4 @@
-"""Signed JSON calls to an AWS service or to a Lambda function URL.
+"""Signed calls to an AWS service or to a Lambda function URL.
 
 The function URL belongs to the arbiter, the service on AWS that moves a floating IP between nodes.
 
@@ -23,6 +23,7 @@ from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
 from http import HTTPStatus
 from typing import Any, Protocol
+from urllib.parse import urlencode
 
 from eip_contract.validation import parse_json_object
 
@@ -103,7 +104,7 @@ class CredentialProvider(Protocol):
 
 
 class ServiceClient:
-    """A JSON client for one AWS service or one Lambda function URL. Use it from one thread."""
+    """A client for one AWS service or one Lambda function URL. Use it from one thread."""
 
     def __init__(
         self,
@@ -119,7 +120,7 @@ class ServiceClient:
 
         Args:
             service: The AWS service name, such as "events". Pass "lambda" for a function URL.
-            json_version: AWS's JSON protocol version, "1.0" or "1.1". Pass "" for a function URL.
+            json_version: AWS's JSON protocol version, "1.0" or "1.1", or "" for none.
             settings: The region and the endpoints.
             credentials: The source of credentials, which is consulted for each call.
             clock: The clock for signatures. Each response synchronizes it.
@@ -130,7 +131,7 @@ class ServiceClient:
         self._endpoints = EndpointSelector(service, settings)
         self._connections: dict[Endpoint, HttpConnection] = {}
         self._read_seconds = read_seconds
-        if not json_version:
+        if service == "lambda":
             # This client calls a function URL, which responds only after the function has run.
             self._read_seconds += FUNCTION_TIMEOUT_SECONDS
 
@@ -174,6 +175,24 @@ class ServiceClient:
             self._endpoints.record_failure(preferred)
         return response
 
+    def post_form(self, parameters: Mapping[str, str]) -> tuple[int, bytes]:
+        """Send a request in AWS's query protocol, and return the HTTP status and the body.
+
+        If the preferred endpoint is unreachable, the call tries the other.
+
+        Raises:
+            AwsError: There are no credentials, or no response arrived.
+        """
+        headers = {"content-type": "application/x-www-form-urlencoded"}
+        body, credentials = urlencode(parameters).encode(), self._credentials.current()
+        preferred, *fallbacks = self._endpoints.order()
+        try:
+            return self._post(preferred, credentials, headers, body)
+        except AwsError as error:
+            if not fallbacks or error.kind not in UNREACHABLE_KINDS:
+                raise
+        return self._post(fallbacks[0], credentials, headers, body)
+
     def close_ipv4_connections(self) -> None:
         """Close IPv4 connections after the node's public address has changed. Thread-safe."""
         for connection in list(self._connections.values()):
@@ -197,19 +216,12 @@ class ServiceClient:
     def _call_endpoint(
         self, endpoint: Endpoint, credentials: Credentials, target: str, body: bytes
     ) -> dict[str, Any]:
-        """Send the request to one endpoint, and return the decoded JSON response.
-
-        If the endpoint does not respond, the next calls try the other endpoint first.
-        """
-        connection = self._get_connection(endpoint)
-        headers = self._build_headers(connection.host, credentials, target, body)
-        try:
-            status, response_body = connection.request("POST", "/", body, headers)
-        except AwsError:
-            self._endpoints.record_failure(endpoint)
-            raise
-        # Error responses also set the clock, because a wrong clock may have caused the error.
-        self._clock.synchronize(connection.server_date)
+        """Send the request to one endpoint, and return the decoded JSON response."""
+        headers = {"content-type": "application/json"}
+        if self._json_version:  # Empty for a function URL, which takes plain JSON.
+            headers["content-type"] = f"application/x-amz-json-{self._json_version}"
+            headers["x-amz-target"] = target
+        status, response_body = self._post(endpoint, credentials, headers, body)
         try:
             response = parse_json_object(response_body)
         except ValueError as error:
@@ -221,6 +233,25 @@ class ServiceClient:
             raise _build_error(status, response)
         return response
 
+    def _post(
+        self, endpoint: Endpoint, credentials: Credentials, headers: Mapping[str, str], body: bytes
+    ) -> tuple[int, bytes]:
+        """Sign and send a request to one endpoint, and return the HTTP status and the body.
+
+        If the endpoint does not respond, the next calls try the other endpoint first.
+        """
+        connection = self._get_connection(endpoint)
+        scope, now = (self._region, self._service), self._clock.now_ms() / 1000
+        signed = sign_request(credentials, scope, {**headers, "host": connection.host}, body, now)
+        try:
+            response = connection.request("POST", "/", body, signed)
+        except AwsError:
+            self._endpoints.record_failure(endpoint)
+            raise
+        # Error responses also set the clock, because a wrong clock may have caused the error.
+        self._clock.synchronize(connection.server_date)
+        return response
+
     def _get_connection(self, endpoint: Endpoint) -> HttpConnection:
         """Return the connection to `endpoint`, which is created on first use."""
         if endpoint not in self._connections:
@@ -228,17 +259,6 @@ class ServiceClient:
             connection = HttpConnection(endpoint.url, *timeouts, endpoint.family, endpoint.proxy)
             self._connections[endpoint] = connection
         return self._connections[endpoint]
-
-    def _build_headers(
-        self, host: str, credentials: Credentials, target: str, body: bytes
-    ) -> dict[str, str]:
-        """Return the signed request headers. `target` is the name of the operation."""
-        headers = {"content-type": "application/json", "host": host}
-        if self._json_version:  # Empty for a function URL, which takes plain JSON.
-            headers["content-type"] = f"application/x-amz-json-{self._json_version}"
-            headers["x-amz-target"] = target
-        scope = (self._region, self._service)
-        return sign_request(credentials, scope, headers, body, self._clock.now_ms() / 1000)
 
 
 def sign_request(
@@ -286,7 +306,7 @@ def sign_request(
 
 @functools.lru_cache(maxsize=4)
 def _derive_signing_key(secret_key: str, credential_scope: str) -> bytes:
-    """Return the signing key for one day, region and service. The agent calls three services."""
+    """Return the signing key for one day, region and service. The agent calls four services."""
     key = f"AWS4{secret_key}".encode()
     for part in credential_scope.split("/"):
         key = hmac.digest(key, part.encode(), "sha256")

@@ -85,6 +85,11 @@ class AwsError(Exception):
         super().__init__(f"{kind}: {message}")
         self.kind, self.code = kind, code
 
+    @property
+    def has_response(self) -> bool:
+        """Whether the server was reached, and responded with an error."""
+        return self.kind in ("throttled", "refused", "http")
+
 
 @dataclass(frozen=True)
 class Endpoint:

@@ -37,6 +37,8 @@ INJECTORS: Mapping[str, Injector] = {
     "aws_errors": partial(aws.fail_services, mode="error"),
     "aws_throttles": partial(aws.fail_services, mode="throttle"),
     "ec2_errors": partial(aws.fail_services, mode="error", services=["ec2"]),
+    "dynamodb_errors": partial(aws.fail_services, mode="error", services=["dynamodb"]),
+    "lambda_errors": aws.fail_lambda,
     "events_lost": partial(aws.disrupt_events, drop=0.5),
     "events_late": partial(aws.disrupt_events, duplicate=0.3, max_delay_seconds=5.0),
     "crm_mon_hangs": partial(pacemaker.break_crm_mon, behavior="hangs"),

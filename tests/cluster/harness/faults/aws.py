@@ -30,6 +30,17 @@ def fail_services(
 
 
 @contextmanager
+def fail_lambda(lab: Environment, _node: str) -> Iterator[Verifier]:
+    """Make every invocation fail. EventBridge's invocations wait until the outage ends."""
+    fault = lab.aws.faults.set("error", service="lambda", status=503)
+    lab.aws.functions.async_queue_stalled = True
+    has_failed = try_call(lab, "lambda", "invoke", FunctionName=lab.aws.outputs["ApiFunction"])
+    yield lambda: "" if has_failed else "an invocation succeeded"
+    fault.clear()
+    lab.aws.functions.async_queue_stalled = False
+
+
+@contextmanager
 def disrupt_events(
     lab: Environment,
     _node: str,

@@ -46,7 +46,7 @@ class FixedCredentials:
 
 
 @pytest.mark.parametrize("partition", PARTITIONS["partitions"], ids=lambda p: p["id"])
-@pytest.mark.parametrize("service", SERVICES)
+@pytest.mark.parametrize("service", [*SERVICES, "ec2"])
 def test_urls_match_botocore_in_every_partition(partition: dict[str, Any], service: str) -> None:
     outputs = partition["outputs"]
     region = next(name for name in partition["regions"] if "global" not in name)

@@ -62,9 +62,16 @@ def command(
 
 def test_exit_status_and_output_follow_the_worst_finding(node: FakeNode, command: Doctor) -> None:
     node.start()
-    wait_until(lambda: command.run() == (0, "Failures: 0, warnings: 0, passed: 7.\n"), "it passes")
+    healthy = (
+        "note     Fallback: the fallback is disabled, so no IP can move while the arbiter is down\n"
+        "         See FALLBACK. Run: man eip-agent\n"
+        "Failures: 0, warnings: 0, passed: 7.\n"
+    )
+    wait_until(lambda: command.run() == (0, healthy), "it passes")
     wait_until(lambda: "ok       Cluster: checked\n" in command.run(verbose=True)[1], "it is shown")
-    for level, status in ((Level.NOTE, 0), (Level.WARNING, 2), (Level.FAILURE, 1)):
+    command.cluster_finding = Finding(Level.NOTE, "Cluster", "noted", "Run: true")
+    wait_until(lambda: (result := command.run())[0] == 0 and "noted" in result[1], "a note passes")
+    for level, status in ((Level.WARNING, 2), (Level.FAILURE, 1)):
         command.cluster_finding = Finding(level, "Cluster", "a\x1b[2Jb", "Run: true")
         expected = status, [f"{level.value:<8} Cluster: a [2Jb", "         Run: true"]
 

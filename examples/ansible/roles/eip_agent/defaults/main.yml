@@ -6,6 +6,10 @@ eip_agent_package_key: ""
 # The Pacemaker resources that the floating IPs follow.
 eip_agent_resources: [eip]
 
+# Let a node move the floating IPs itself while the arbiter is down. This role grants no AWS permissions, so use
+# the same choice as for `eip-arbiter join` or the Terraform module. Their default is off for overlay IPs.
+eip_agent_fallback: true
+
 # Additional settings, such as {proxy: "http://proxy.example:3128"}. See `man eip-agent.conf`.
 eip_agent_settings: {}
 

@@ -30,6 +30,9 @@ argument_specs:
         description: The Pacemaker resources that the floating IPs follow.
         type: list
         elements: str
+      eip_agent_fallback:
+        description: Whether a node moves the floating IPs itself while the arbiter is down.
+        type: bool
       eip_agent_settings:
         description: Additional settings for eip-agent.conf.
         type: dict

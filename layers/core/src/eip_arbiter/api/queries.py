@@ -124,6 +124,8 @@ def get_status(deps: Dependencies, payload: Payload) -> dict[str, Any]:
 
         - `version`: The version number of the stored state.
         - `nodes`: One entry for each confirmed member (see `_format_node`).
+        - `fallback`: Its `state` ("ready", "none", "at_risk" or "unknown"), a `message`, and
+          `last_move`, which is None or has the `node`, the `instance` and the time `at`.
         - `timeline`: The last 24 hours as periods, oldest first. Each has a `state` from
           `TIMELINE_STATES`, its start as `since`, and its length in 20-minute `slots`.
     """
@@ -139,6 +141,7 @@ def get_status(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         **summary,
         "version": state.version,
         "nodes": [_format_node(cluster, node) for node in nodes if cluster.addresses],
+        "fallback": _format_fallback(cluster),
         "timeline": [
             {"state": name, "since": format_timestamp(since_ms), "slots": count}
             for name, since_ms, count in periods
@@ -319,6 +322,15 @@ def _format_address(cluster: ClusterHealth, health: AddressHealth) -> dict[str, 
     }
 
 
+def _format_fallback(cluster: ClusterHealth) -> dict[str, Any]:
+    """Return the state of the cluster's fallback and its last reported move as response fields."""
+    fallback, last_move = cluster.fallback, None
+    if node := fallback.last_mover:
+        at = format_timestamp(fallback.moved_at_ms)
+        last_move = {"node": node.name, "instance": node.instance_id, "at": at}
+    return {"state": fallback.state, "message": fallback.message, "last_move": last_move}
+
+
 def _format_request(context: RuleContext) -> dict[str, Any] | None:
     """Return the IP's pending failover request as response fields, or None if there is none."""
     # IPs that move together share one failover request, which is stored on `request_address`.
@@ -473,6 +485,8 @@ def _list_passed_checks(
             True,
             f"{limit} To check their settings, run on a node: sudo eip-agent doctor",
         )
+    if cluster.fallback.state in ("ready", "none"):
+        yield "fallback", True, cluster.fallback.message
     verified = "Membership is verified, so a clone of a node cannot get an address."
     unverified = "Membership is not verified yet, so any tagged instance can get an address."
     yield "members", True, verified if state.membership.members else unverified

@@ -23,6 +23,7 @@ Terms:
     outbox: History entries that are stored in the state until they are copied to the history.
     R031: The rule that resumes an unconfirmed move after its deadline.
     R080: The rule that moves an address back if its holder reports that the address is missing.
+    R082: The rule that adopts a move that a node has made itself, with its fallback.
 
 Concurrency contract:
     - Any number of invocations can work on one cluster at the same time, and any of them might
@@ -54,7 +55,7 @@ from eip_arbiter.arbitration.history import build_log_fields
 from eip_arbiter.arbitration.mover import Mover
 from eip_arbiter.arbitration.notifications import Notifier
 from eip_arbiter.arbitration.ratelimit import DescribeBackoff, NotTaggedError
-from eip_arbiter.decision import decide, membership, transition
+from eip_arbiter.decision import decide, fallback, membership, transition
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import (
     MAX_INCARNATION_AHEAD_SECONDS,
@@ -315,6 +316,10 @@ class Arbiter:
             The newest state that this invocation knows.
         """
         try:
+            # All adoptions come first. Otherwise the rules would move the rest of a resource group
+            # after its first address, although the node has already done that.
+            for resource in list(state.addresses):
+                state = self._adopt_fallback_moves(state, resource)
             for resource in list(state.addresses):
                 if resource not in state.addresses:
                     continue  # A concurrent tag sync or `leave` command has removed the address.
@@ -328,6 +333,30 @@ class Arbiter:
         finally:
             self.notifier.flush()
         return self.flush_outbox(state, self.clock() - self.policy.function_timeout_ms)
+
+    def _adopt_fallback_moves(self, state: ClusterState, resource: str) -> ClusterState:
+        """Apply rule R082 to an address, with one EC2 lookup if a node reports a new move."""
+        address = state.addresses.get(resource)
+        if address is None:
+            return state
+        moves = fallback.list_moves_to_check(RuleContext(state, address, self.policy, self.clock()))
+        if not moves:
+            return state
+        interface_id, association_id = None, ""
+        try:
+            actual = self.providers[address.kind].locate(address.allocation_id)
+            interface_id = actual.interface_id if actual else ""
+            association_id = actual.association_id if actual else ""
+        except Ec2Error as error:
+            fields = build_log_fields(state, address)
+            self.telemetry.error(
+                "Address lookup failed after a fallback move", error=str(error), **fields
+            )
+        for move in moves:
+            context = RuleContext(state, state.addresses[resource], self.policy, self.clock())
+            if change := fallback.r082_fallback(context, move, interface_id, association_id):
+                state = self.commit(state, context.address, change)
+        return state
 
     def reconcile_after_command(self, state: ClusterState) -> ClusterState:
         """Reconcile a cluster after an operator's command, and flush the whole outbox.
@@ -374,6 +403,13 @@ class Arbiter:
         if not isinstance(outcome, Committed):
             self.telemetry.info("Decision superseded by a newer state", step="superseded", **fields)
             return state
+        if isinstance(change, Grant) and change.fallback_move:
+            self.telemetry.info("Fallback move adopted", step="adopted", **fields)
+            self.telemetry.count("Moves", state.cluster_id)
+            self.notifier.enqueue(
+                notifications.build_fallback_notification(outcome.state, address, change.facts)
+            )
+            return self.flush_outbox(outcome.state)
         # A move that is left to another resource agent only updates the state.
         if not isinstance(change, Update) and not change.assumed_interface_id:
             if isinstance(change, Resume):

@@ -7,11 +7,18 @@ delay a move. `events/notifications/` has a sample of each type, and `events/` h
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Protocol
 
 from eip_arbiter.decision.liveness import release_reason
-from eip_arbiter.decision.models import DRIFT_RULE, Address, ClusterState, Node
+from eip_arbiter.decision.models import (
+    DRIFT_RULE,
+    FALLBACK_RULE,
+    Address,
+    ClusterState,
+    HistoryFacts,
+    Node,
+)
 
 SOURCE = "eip-arbiter"
 """The EventBridge `source` of every notification.
@@ -132,6 +139,25 @@ def build_move_notification(
     }
     is_quiet = is_flapping and failover_count not in EMAILED_FAILOVER_COUNTS
     return Notification(ADDRESS_MOVED, detail | ({"quiet": True} if is_quiet else {}))
+
+
+def build_fallback_notification(
+    state: ClusterState, before: Address, facts: HistoryFacts
+) -> Notification:
+    """Return the notification for a floating IP that a node has moved to itself.
+
+    Args:
+        state: The cluster's state after the move was adopted.
+        before: The floating IP as it was stored before that.
+        facts: The facts of the adoption's history entry.
+    """
+    adopted = state.addresses[before.resource]
+    moved = build_move_notification(state, adopted, before.interface_id, facts.reason)
+    detail = moved.detail | {"fallback_moved_at_ms": facts.fallback_moved_at_ms}
+    # Otherwise the active node could cause an email with every report, by inventing moves.
+    if before.rule == FALLBACK_RULE and before.association_id == adopted.association_id:
+        detail["quiet"] = True
+    return replace(moved, detail=detail)
 
 
 def _encode_node(node: Node | None) -> dict[str, str] | None:

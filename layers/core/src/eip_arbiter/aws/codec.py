@@ -59,6 +59,8 @@ HAS_OUTAGE = "ou"
 """The key of `ClusterState.has_outage`, which is written without incrementing the version."""
 GAPS = "g"
 """The key of `ClusterState.gap_ended_at_ms`, which is written together with a report."""
+RESUMED_AT = "ra"
+"""The key of `ClusterState.resumed_at_ms`, which is written together with a report."""
 RECEIVED_AT = "t"
 """In a report's record, the key of `LastReport.received_at_ms`."""
 REGION_PLACEHOLDER = "~"
@@ -173,7 +175,7 @@ _SERVICE = Codec(
 )
 _RESOURCE = Codec(
     ResourceState,
-    state="s",
+    state=key.RESOURCE_STATE,
     for_ms="f",
     group="g",
     service=Key("v", _SERVICE.decode, _SERVICE.encode),
@@ -181,6 +183,7 @@ _RESOURCE = Codec(
     failed_resource="r",
     is_missing="m",
     is_presumed_stopped="p",
+    fallback_moved_at_ms="fm",
 )
 _REPORT = Codec(
     LastReport,
@@ -194,18 +197,20 @@ _REPORT = Codec(
     pacemaker_state="p",
     quorate="q",
     quorum_mode="qm",
-    members="m",
+    members=key.PARTITION_MEMBERS,
     resources=Key(
-        "k",
+        key.RESOURCES,
         lambda raw: {name: _RESOURCE.decode(record) for name, record in raw.items()},
         lambda resources: {name: _RESOURCE.encode(each) for name, each in resources.items()},
     ),
-    suspects="u",
+    suspects=key.SUSPECTS,
     pending_claims="a",
     health_failures="f",
     public_ips="ips",
     agent_version="v",
     fencing="fe",
+    has_fallback="b",
+    fallback_error="be",
     externally_managed="fo",
     request=Key("o", lambda raw: RequestProgress(*raw), _encode_progress),
 )
@@ -249,7 +254,8 @@ _ADDRESS = Codec(
     throttled="tu",
     target_stopped="ts",
     discovered_at_ms="fa",
-    is_foreign="fo",
+    is_foreign=key.IS_FOREIGN,
+    fallback_moves=key.FALLBACK_MOVES,
     is_location_assumed="la",
 )
 INSTANCE_EVENT = Codec(InstanceStateEvent, state="s", at_ms="t", incarnation="i")
@@ -264,12 +270,12 @@ _HISTORY_ENTRY = Codec(
     facts=Key("f", HistoryFacts.from_json, HistoryFacts.to_json),
 )
 _TOMBSTONE = Codec(Tombstone, incarnation=key.INCARNATION, seq=key.SEQ, received_at_ms="t")
-_MEMBERSHIP = Codec(Membership, members="m", joining="j", unverified="s", removed="r")
+_MEMBERSHIP = Codec(Membership, members=key.MEMBERS, joining="j", unverified="s", removed="r")
 _CLUSTER = Codec(
     ClusterState,
     version=key.VERSION,
     table_id=key.TABLE_ID,
-    membership=Key("w", _MEMBERSHIP.decode, _MEMBERSHIP.encode),
+    membership=Key(key.MEMBERSHIP, _MEMBERSHIP.decode, _MEMBERSHIP.encode),
 )
 
 
@@ -294,6 +300,7 @@ def decode_state(cluster_id: str, item: Mapping[str, Any], region: str = "") -> 
         tombstones=dict(tombstones),
         has_outage=HAS_OUTAGE in item,
         gap_ended_at_ms=item.get(GAPS, {}),
+        resumed_at_ms=item.get(RESUMED_AT, 0),
     )
 
 
@@ -384,6 +391,7 @@ def encode_state_for_nodes(state: ClusterState) -> dict[str, Any]:
         key.REPORTS: reports,
         key.ADDRESSES: {name: _ADDRESS.encode(ip) for name, ip in state.addresses.items()},
         key.TOMBSTONES: _encode_tombstones(state.tombstones),
+        key.MEMBERSHIP: _MEMBERSHIP.encode(state.membership),
     }
 
 

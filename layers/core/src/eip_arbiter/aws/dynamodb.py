@@ -44,7 +44,12 @@ from eip_contract.report import SCHEMA_VERSION, NodeReport
 
 from eip_arbiter.aws import codec
 from eip_arbiter.aws.codec import Changes
-from eip_arbiter.decision.liveness import MAX_REPORT_GAP_MS, record_gap
+from eip_arbiter.decision.liveness import (
+    FIRST_REPORT_WAIT_MS,
+    MAX_REPORT_GAP_MS,
+    is_resuming,
+    record_gap,
+)
 from eip_arbiter.decision.models import (
     Address,
     ClusterState,
@@ -311,7 +316,7 @@ class DynamoDbStore(Table):
         """Store a registered node's report, if the report is newer than the node's previous report.
 
         The write returns the cluster's state, so a routine report costs only this one call. A
-        challenger's report after a gap needs a second call, which also records the gap.
+        report after a gap needs a second call, which also records the gap.
 
         `late_ms` is how long the report was in transit.
         """
@@ -336,20 +341,27 @@ class DynamoDbStore(Table):
                 lambda item: _has_values(item, record),
             )
 
-        # The gap must be stored in the same write as the report. Otherwise a concurrent invocation
-        # could see the report without the gap, and count the gap as the holder's silence.
+        # A gap must be stored in the same write as the report. Otherwise a concurrent invocation
+        # could see the report without the gap, and act on the other nodes' outdated reports.
         received_path = (key.REPORTS, instance_id, codec.RECEIVED_AT)
-        earliest_ms = received_at_ms - MAX_REPORT_GAP_MS
-        has_no_gap = Expression(
-            "(attribute_not_exists({}) OR {} >= {})", challenge_path, received_path, earliest_ms
-        )
-        item, is_applied, _ = update(has_no_gap) if report.opens_challenge else update()
-        has_gap = (
-            _get_nested(item, *challenge_path) and _get_nested(item, *received_path) < earliest_ms
-        )
-        if report.opens_challenge and has_gap and not is_applied:
+        template = "(attribute_not_exists({}) OR {} >= {})"
+        earliest_ms = received_at_ms - FIRST_REPORT_WAIT_MS
+        has_no_gap = [Expression(template, received_path, received_path, earliest_ms)]
+        challenge_earliest_ms = received_at_ms - MAX_REPORT_GAP_MS
+        if report.opens_challenge:
+            has_no_gap += [
+                Expression(template, challenge_path, received_path, challenge_earliest_ms)
+            ]
+        item, is_applied, _ = update(*has_no_gap)
+        previous_ms = _get_nested(item, *received_path) or received_at_ms
+        is_challenging = report.opens_challenge and _get_nested(item, *challenge_path)
+        has_challenge_gap = is_challenging and previous_ms < challenge_earliest_ms
+        if not is_applied and (has_challenge_gap or previous_ms < earliest_ms):
             state = codec.decode_state(report.cluster_id, item, self._region)
-            changes[codec.GAPS,] = record_gap(state, instance_id, received_at_ms) or None
+            if has_challenge_gap:
+                changes[codec.GAPS,] = record_gap(state, instance_id, received_at_ms) or None
+            if is_resuming(state, instance_id, received_at_ms):
+                changes[codec.RESUMED_AT,] = received_at_ms
             item, is_applied, _ = update()
         if is_applied:
             return Committed(codec.decode_state(report.cluster_id, item, self._region))

@@ -403,7 +403,8 @@ def _render_cluster_page(
     page.append(_render_box("Last 24 hours", timeline, axis))
     node_headers = [element("th", title, scope="col") for title in NODE_COLUMNS]
     node_rows = [_render_node_row(cluster, node) for node in nodes]
-    page.append(_render_box("Nodes", render_table(node_headers, node_rows, class_="responsive")))
+    node_table = render_table(node_headers, node_rows, class_="responsive")
+    page.append(_render_box("Nodes", node_table, element("p", cluster.fallback.message)))
     if last_move := _render_last_move(history, contexts):
         page.append(_render_box("Last move", *last_move))
     return [*page, _render_history(history, HISTORY_ENTRIES_SHOWN, buttons)]
@@ -674,10 +675,12 @@ def _find_move_stages(
                 yield sent_at_ms, f"{report['node']} reported the service"
             else:
                 yield sent_at_ms, f"last report from {report['node']}"
-    yield grant.at_ms, "move approved"
+    if moved_at_ms := grant.facts.fallback_moved_at_ms:
+        yield moved_at_ms, f"{grant.facts.node} moved the IP itself"
+    yield grant.at_ms, "move adopted" if moved_at_ms else "move approved"
     # The current state describes this move only if no later grant has started a new term.
     if address.term == grant.term and holder and holder.report:
-        if not context.is_moving:
+        if not context.is_moving and not moved_at_ms:
             yield address.changed_at_ms, "IP moved in EC2"
         reported = readiness.get_reported_resource(context, holder)
         # `for_ms` is how long the resource had been in its state when the report was sent.

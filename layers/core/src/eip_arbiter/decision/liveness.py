@@ -177,6 +177,30 @@ def record_gap(state: ClusterState, challenger_id: str, now_ms: int) -> dict[str
     return ended_at_ms
 
 
+def is_cluster_silent(state: ClusterState, now_ms: int) -> bool:
+    """Return True if the cluster has reported before, but no node has within the report interval.
+
+    The arbiter cannot tell whether the nodes were down or whether it was down itself.
+    """
+    times_ms = [node.report.received_at_ms for node in state.verified_nodes.values() if node.report]
+    return bool(times_ms) and now_ms - max(times_ms) > FIRST_REPORT_WAIT_MS
+
+
+def is_resuming(state: ClusterState, sender_id: str, now_ms: int) -> bool:
+    """Return True if a report that is about to be stored sets `ClusterState.resumed_at_ms`."""
+    sender = state.verified_nodes.get(sender_id)
+    return bool(sender and sender.report) and is_cluster_silent(state, now_ms)
+
+
+def receiving_since_ms(state: ClusterState, now_ms: int) -> int:
+    """Return since when the arbiter has been receiving the cluster's reports without a long gap.
+
+    Until each node has had time to report after that, the stored reports might describe the cluster
+    as it was before an outage of the arbiter. The result is `now_ms` while the gap lasts.
+    """
+    return now_ms if is_cluster_silent(state, now_ms) else state.resumed_at_ms
+
+
 def reconnect_deadline_ms(state: ClusterState, address: Address, move_timeout_ms: int) -> int:
     """Return until when a recent move excuses the holder's silence, or 0 if no move does.
 

@@ -34,6 +34,8 @@ from eip_contract.state import describe_private_ip_problem, get_private_ip
 
 DRIFT_RULE = "R080"
 """The ID of the rule that repairs drift."""
+FALLBACK_RULE = "R082"
+"""The ID of the rule that adopts a move that a node has made with its fallback."""
 ELASTIC_IP = "elastic-ip"
 """The `Address.kind` of an Elastic IP."""
 EXCLUSIVE_QUORUM_MODES = ("majority", "device")
@@ -160,6 +162,8 @@ class LastReport:
             awseip.
         agent_version: The release of the agent. It is "" while the node awaits a grant.
         fencing: The fencing state of each node that is unclean or offline, by node name.
+        has_fallback: Whether the fallback is enabled on the node.
+        fallback_error: Why that fallback is not known to work, or "". It is only for display.
     """
 
     received_at_ms: int
@@ -182,6 +186,8 @@ class LastReport:
     externally_managed: tuple[str, ...] = ()
     agent_version: str = ""
     fencing: Mapping[str, str] = field(default_factory=dict)
+    has_fallback: bool = False
+    fallback_error: str = ""
 
     @property
     def sent_at_ms(self) -> int:
@@ -218,6 +224,8 @@ class LastReport:
             agent_version="" if report.pending_claims else report.agent_version,
             externally_managed=report.externally_managed,
             fencing=dict(report.fencing),
+            has_fallback=report.has_fallback,
+            fallback_error=report.fallback_error,
         )
 
 
@@ -283,6 +291,7 @@ class HistoryFacts:
         by: The operator who requested the action.
         tag_change: The effect of a change of EC2 tags.
         reason: Why the IP was granted or the request ended. This text is only displayed.
+        fallback_moved_at_ms: When `node` moved the IP to itself, according to its report.
     """
 
     node: str = ""
@@ -294,6 +303,7 @@ class HistoryFacts:
     by: str = ""
     tag_change: TagChange | None = None
     reason: str = ""
+    fallback_moved_at_ms: int = 0
 
     def to_json(self) -> dict[str, Any]:
         """Return the non-empty fields, as stored in DynamoDB and in a `history` API response."""
@@ -307,6 +317,7 @@ class HistoryFacts:
             "by": self.by,
             "tag_change": self.tag_change and self.tag_change.value,
             "reason": self.reason,
+            "fallback_moved_at_ms": self.fallback_moved_at_ms,
         }
         return {key: value for key, value in values.items() if value}
 
@@ -324,6 +335,7 @@ class HistoryFacts:
             by=raw.get("by", ""),
             tag_change=TagChange(tag_change) if tag_change else None,
             reason=raw.get("reason", ""),
+            fallback_moved_at_ms=raw.get("fallback_moved_at_ms", 0),
         )
 
 
@@ -524,6 +536,8 @@ class Address:
         is_foreign: Whether that location is outside the cluster. The first grant clears it.
         is_location_assumed: Whether the last move was left to another resource agent, so that EC2
             has not confirmed `interface_id`.
+        fallback_moves: When each node last moved the IP to itself, by instance ID. A move is listed
+            once it has a history entry, which tells the node to stop reporting the move.
         stack_tag_advice: How to tag the IP for this stack if its tags name no stack. Not stored.
     """
 
@@ -554,6 +568,7 @@ class Address:
     discovered_at_ms: int = 0
     is_foreign: bool = False
     is_location_assumed: bool = False
+    fallback_moves: Mapping[str, int] = field(default_factory=dict)
     stack_tag_advice: str = field(default="", compare=False)
 
     def targets_excluding(self, nodes: Iterable[Node]) -> set[str]:
@@ -562,6 +577,13 @@ class Address:
         Each location is the ID of a network interface or a gateway.
         """
         return list_targets(self.interface_id or "") - {node.interface_id for node in nodes}
+
+    def without_nodes(self, instance_ids: Collection[str]) -> Address:
+        """Return a copy that has none of these nodes as its holder or in `fallback_moves`."""
+        moves = {id_: ms for id_, ms in self.fallback_moves.items() if id_ not in instance_ids}
+        if self.holder in instance_ids:
+            return replace(self, holder=None, phase=Phase.SETTLED, fallback_moves=moves)
+        return replace(self, fallback_moves=moves)
 
     @property
     def is_denied(self) -> bool:
@@ -642,6 +664,8 @@ class ClusterState:
             flag. It lets a report trigger the resolution without a read in the steady state.
         gap_ended_at_ms: By resource name, when the holder's time to report began again after a gap
             in a challenger's reports. See `liveness.record_gap`.
+        resumed_at_ms: When reports last resumed after none had arrived from the whole cluster, as
+            in an outage of the arbiter, or 0. See `liveness.receiving_since_ms`.
     """
 
     cluster_id: str
@@ -654,6 +678,7 @@ class ClusterState:
     membership: Membership = field(default_factory=Membership)
     has_outage: bool = False
     gap_ended_at_ms: Mapping[str, int] = field(default_factory=dict)
+    resumed_at_ms: int = 0
 
     @property
     def is_empty(self) -> bool:
@@ -719,11 +744,8 @@ class ClusterState:
         If a removed node holds an IP, the IP is left without a holder but keeps its last known
         location in EC2. An unfinished move to a removed node ends.
         """
-        held_addresses = [
-            address for address in self.addresses.values() if address.holder in instance_ids
-        ]
         state = self.with_addresses(
-            *(replace(address, holder=None, phase=Phase.SETTLED) for address in held_addresses)
+            *(address.without_nodes(instance_ids) for address in self.addresses.values())
         )
         nodes = {
             instance_id: node
@@ -773,6 +795,23 @@ def get_report_versions(
 
 
 @dataclass(frozen=True, slots=True)
+class FallbackMove:
+    """A node's report that it has moved an IP to itself.
+
+    Attributes:
+        instance_id: The node.
+        at_ms: The time of the move, exactly as the node has reported it.
+        interface_id: The node's interface if EC2 has shown the IP there, or else "".
+        association_id: The association that EC2 has shown, or "".
+    """
+
+    instance_id: str
+    at_ms: int
+    interface_id: str = ""
+    association_id: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class Keep:
     """A decision to change nothing.
 
@@ -800,6 +839,7 @@ class Update:
         is_quiet: Whether to omit the history entry.
         facts: The structured fields of the history entry.
         starts_waiting: Whether an unfinished move begins to wait because its target has stopped.
+        fallback_move: A move to add to `Address.fallback_moves`, which EC2 has not confirmed.
     """
 
     rule: str
@@ -810,6 +850,7 @@ class Update:
     is_quiet: bool = False
     facts: HistoryFacts = NO_FACTS
     starts_waiting: bool = False
+    fallback_move: FallbackMove | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -825,6 +866,7 @@ class Grant:
         assumed_interface_id: The holder's network interface if the move is left to another resource
             agent, or "" if the arbiter calls EC2.
         is_in_place: Whether the holder's instance metadata shows that it already has the IP.
+        fallback_move: The holder's own move, which EC2 has confirmed. The grant is then settled.
     """
 
     rule: str
@@ -834,6 +876,7 @@ class Grant:
     facts: HistoryFacts = NO_FACTS
     assumed_interface_id: str = ""
     is_in_place: bool = False
+    fallback_move: FallbackMove | None = None
 
 
 @dataclass(frozen=True, slots=True)

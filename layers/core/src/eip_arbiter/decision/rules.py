@@ -41,6 +41,8 @@ peer reports every second without being asked, which makes 3 s of silence meanin
 cannot know about the challenge has until its own report deadline instead. The arbiter has no timer
 and runs only when a report arrives, so a node that needs the IP reports four times a second.
 
+Rule R082 precedes this table. It needs a lookup in EC2, and is in the `fallback` module.
+
 The rules are evaluated in order, and the first rule that applies decides. A rule takes a
 `RuleContext` and returns a decision, or None if the rule does not apply. The context computes the
 facts; the rule tests them and writes the message for the operator. Rule IDs are stable and are
@@ -52,7 +54,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
-from eip_arbiter.decision import liveness
+from eip_arbiter.decision import fallback, liveness
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.liveness import ASSOCIATION_DELAY_MS
 from eip_arbiter.decision.models import (
@@ -326,7 +328,8 @@ def r080_drift(context: RuleContext) -> Decision | None:
     the holder has responded to that challenge with a new claim.
 
     When the arbiter takes over from another resource agent, the rule also verifies that agent's
-    last move. EC2 is changed only if it does not have the IP on the holder.
+    last move. It also verifies an overlay IP after an outage of the arbiter. EC2 is changed only if
+    it does not have the IP on the holder.
     """
     holder = context.holder
     if holder is None or holder.report is None or not context.is_claiming(holder):
@@ -335,8 +338,8 @@ def r080_drift(context: RuleContext) -> Decision | None:
     is_own_ip = context.may_move_to(holder)
     if not is_own_ip or (context.claimants and not context.has_holder_responded):
         return None
-    if context.address.is_location_assumed:
-        message = f"checking that the previous resource agent left the IP on {holder.name}"
+    if context.address.is_location_assumed or fallback.is_location_outdated(context):
+        message = f"checking that the IP is still on {holder.name}"
         return Resume("R080", message, context.read_set)
     if context.is_moving or context.is_in_metadata(holder) is not False:
         return None

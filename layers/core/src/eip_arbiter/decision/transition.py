@@ -41,7 +41,8 @@ def apply_change(address: Address, change: Change, policy: Policy, now_ms: int) 
     Raises:
         InvariantViolatedError: The change violates invariant I1 or I3. I1 requires that a grant
             increases the term by exactly one and that no other change affects the term. I3 requires
-            that only a grant changes the holder, and that every grant is based on a report.
+            that only a grant changes the holder, and that every grant is based on a report, or
+            on a reported move that EC2 has confirmed.
     """
     updated = _build_next_address(address, change, policy, now_ms)
     if not isinstance(change, Update) and (interface_id := change.assumed_interface_id):
@@ -52,13 +53,19 @@ def apply_change(address: Address, change: Change, policy: Policy, now_ms: int) 
         if address.is_location_assumed or not is_unchanged:
             updated = replace(updated, association_id=None, is_location_assumed=True)
     is_grant = isinstance(change, Grant)
+    move = None if isinstance(change, Resume) else change.fallback_move
+    if move:
+        moves = {**address.fallback_moves, move.instance_id: move.at_ms}
+        updated = replace(updated, fallback_moves=moves)
+    if move and is_grant:
+        updated = confirm_move(updated, move.association_id, move.interface_id, now_ms)
     # `is_grant` counts as 1 for a grant and as 0 otherwise.
     if updated.term != address.term + is_grant:
         raise InvariantViolatedError(f"I1: term {address.term} -> {updated.term} by {change.rule}")
     if updated.holder != address.holder and not is_grant:
         raise InvariantViolatedError(f"I3: the holder changed without a grant by {change.rule}")
     # `read_set` lists the reports that the change is based on.
-    if is_grant and not change.read_set:
+    if is_grant and not (change.read_set or (move and move.interface_id)):
         raise InvariantViolatedError(f"I3: a grant without a claim by {change.rule}")
     return updated
 
@@ -73,8 +80,8 @@ def _build_next_address(address: Address, change: Change, policy: Policy, now_ms
             target_stopped=is_stopped,
         )
     deadline_ms = now_ms + policy.move_timeout_ms
-    if address.is_location_assumed:
-        # The check of an assumed location is a new move, even if it keeps the term.
+    if address.is_location_assumed or address.phase is Phase.SETTLED:
+        # The check of a location is a new move, even if it keeps the term.
         address = replace(
             address, phase=Phase.MOVING, changed_at_ms=now_ms, is_location_assumed=False
         )

@@ -15,6 +15,7 @@ from eip_contract.service import RUNNING
 
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import HOUR_MS, ClusterState, HistoryEntry, Node, Policy
+from eip_arbiter.health.fallback import FallbackStatus, check_fallback
 from eip_arbiter.health.models import (
     CRITICAL,
     MAX_RUN_GAP_MS,
@@ -100,6 +101,11 @@ class ClusterHealth:
     def list_addresses_on(self, node: Node) -> list[AddressHealth]:
         """Return the floating IPs that are currently on the node."""
         return [health for health in self.addresses if find_node_with_ip(health.context) is node]
+
+    @property
+    def fallback(self) -> FallbackStatus:
+        """Return whether the nodes can move the floating IPs themselves, and their last move."""
+        return check_fallback([health.context for health in self.addresses])
 
     @property
     def is_unconfirmed(self) -> bool:
@@ -316,7 +322,8 @@ class HealthChecker:
         for name in state.addresses.keys() & {name for each in reports for name in each.resources}:
             context = RuleContext(state, state.addresses[name], self.policy, self.clock())
             outage = AddressHealth(context, Ec2Findings()).outage
-            if outage and outage.is_confirmed and context.now_ms - outage.since_ms >= min_age_ms:
+            age_ms = context.now_ms - max(outage.since_ms if outage else 0, state.resumed_at_ms)
+            if outage and outage.is_confirmed and age_ms >= min_age_ms:
                 return True
         return False
 

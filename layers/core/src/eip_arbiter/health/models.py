@@ -31,6 +31,7 @@ PROBLEM_KINDS = (
     "split-brain",
     "node",
     "failover",
+    "fallback",
     "maintenance",
     "failover-pending",
     "service-disabled",

@@ -27,6 +27,7 @@ from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import HOUR_MS, ClusterState, FailoverRequest, Node
 from eip_arbiter.health import outages, readiness
+from eip_arbiter.health.fallback import list_fallback_faults
 from eip_arbiter.health.models import (
     CRITICAL,
     INFO,
@@ -389,6 +390,9 @@ class _ProblemFinder:
         # Cluster-wide checks need a context, but any IP's context gives the same result.
         if self.addresses:
             yield from self._check_cluster_wide(self.addresses[0].context)
+        # Until an IP is set up, no failover is expected to work.
+        if set_up := [ip.context for ip in self.addresses if readiness.is_set_up(ip.context)]:
+            yield from self._check_fallback(set_up[0])
         # This condition uses `state.addresses`, which also includes IPs that are no longer in use.
         # Such an IP keeps its resource name, so tagging a new IP with that name causes a tag error.
         if self.state.addresses and tag_errors:
@@ -531,9 +535,7 @@ class _ProblemFinder:
         context, result = health.context, health.readiness
         is_planned = context.request_address.request is not None or health.is_stopped_on_purpose
         # Before setup, no failover is expected to work unless another agent runs the resource.
-        is_planned |= context.holder is None and (
-            readiness.is_externally_managed(context) or readiness.is_resource_unknown(context)
-        )
+        is_planned |= context.holder is None and not readiness.is_set_up(context)
         # Faulty nodes are sorted before nodes that are excluded on purpose. The loop records the
         # first warning in `first_warning_key`, and later problems can name that warning as their
         # cause. The key is "" until there is a warning.
@@ -592,6 +594,19 @@ class _ProblemFinder:
             elif node.tag_errors:
                 message = f"{node.name} has an invalid tag"
                 yield self._build("tags", instance_id, message, sanitize(node.tag_errors))
+
+    def _check_fallback(self, context: RuleContext) -> Iterator[Problem]:
+        """Yield a problem for each node on which the cluster's fallback is not known to work."""
+        for node, reason in list_fallback_faults(context):
+            yield self._build(
+                "fallback",
+                node.instance_id,
+                f"the fallback is not known to work on {node.name}",
+                f"{node.name} {reason}",
+                "a failover to that node might fail while the arbiter is down",
+                severity=WARNING,
+                repair=build_node_diagnosis(node),
+            )
 
     def _build_for_node(
         self, health: AddressHealth, node: Node, message: str, reason: str, **fields: Any

@@ -216,6 +216,11 @@ def is_resource_unknown(context: RuleContext) -> bool:
     return is_missing and not (context.address.rule or context.holder)
 
 
+def is_set_up(context: RuleContext) -> bool:
+    """Return True if the IP has a resource, and no other resource agent moves the IP."""
+    return not (is_externally_managed(context) or is_resource_unknown(context))
+
+
 def check_readiness(context: RuleContext, findings: Ec2Findings) -> Readiness:
     """Return whether a standby node could run the service and get the IP."""
     standbys = list_standby_nodes(context)

@@ -56,9 +56,10 @@ def update_alerts(
 ) -> tuple[dict[str, AlertState], list[Notification]]:
     """Return the cluster's new alert states, by problem key, and the notifications to send."""
     has_request = any(problem.kind == "failover-pending" for problem in cluster.problems)
+    resumed_ms = cluster.state.resumed_at_ms if cluster.state else 0
     updates = {
         problem.key: _update_active_problem(
-            last_check.alerts.get(problem.key), problem, now_ms, has_request=has_request
+            last_check.alerts.get(problem.key), problem, now_ms, resumed_ms, has_request=has_request
         )
         for problem in cluster.problems
     }
@@ -123,7 +124,12 @@ def _count_occurrence(
 
 
 def _update_active_problem(
-    previous: AlertState | None, problem: Problem, now_ms: int, *, has_request: bool
+    previous: AlertState | None,
+    problem: Problem,
+    now_ms: int,
+    resumed_at_ms: int,
+    *,
+    has_request: bool,
 ) -> AlertUpdate:
     """Return the new alert state of a problem that exists now, and the notification, if any.
 
@@ -160,7 +166,9 @@ def _update_active_problem(
             alert = replace(alert, reported_stages=stages)
             return alert, _build_notification(PROBLEM_PROGRESS, alert, now_ms, message="Update:")
     else:
-        is_due = duration_ms >= problem.grace_ms or (is_flapping and not has_request)
+        # After an outage of the arbiter, the stored reports can show a problem that is long over.
+        is_lasting = min(duration_ms, now_ms - resumed_at_ms) >= problem.grace_ms
+        is_due = is_lasting or (is_flapping and not has_request)
     if not is_due:
         return alert, None
     # Nodes state the age of an outage themselves, so a compromised node could trigger an alert with

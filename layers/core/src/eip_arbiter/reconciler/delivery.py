@@ -214,7 +214,8 @@ class AlertSender:
         clock, notifier = self.arbiter.clock, self.arbiter.notifier
         queues, is_postponed = dict(leased.unsent), False
         for channel in channels:
-            deadline_ms = clock() + SEND_WINDOW_MS
+            # After its lease, a stalled sender could repeat an alert that has been resolved.
+            deadline_ms = min(clock() + SEND_WINDOW_MS, leased.sending_until_ms)
             while (queue := queues[channel]) and clock() < deadline_ms:
                 detail_type, detail = queue[0]
                 notification = Notification(detail_type, detail, is_urgent(queue))

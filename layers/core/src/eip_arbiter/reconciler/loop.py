@@ -21,7 +21,7 @@ Terms used in this module:
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
@@ -34,7 +34,12 @@ from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.arbitration.discovery import Discovery
 from eip_arbiter.arbitration.notifications import HEARTBEAT, Notification
 from eip_arbiter.decision.context import RuleContext
-from eip_arbiter.decision.liveness import is_moved_externally
+from eip_arbiter.decision.fallback import find_possible_mover
+from eip_arbiter.decision.liveness import (
+    FIRST_REPORT_WAIT_MS,
+    is_cluster_silent,
+    is_moved_externally,
+)
 from eip_arbiter.decision.models import (
     Address,
     ClusterState,
@@ -237,9 +242,9 @@ def repair_drift(arbiter: Arbiter, state: ClusterState, associations: Associatio
         location = describe_wrong_location(context, associations)
         if not location or not context.holder or context.is_moving or address.is_location_assumed:
             continue
-        # Leave the address alone if another resource agent, such as awseip, might be moving the
-        # address on purpose.
-        if is_moved_externally(context.holder, resource):
+        # Leave the address alone if another resource agent, such as awseip, or a node's fallback
+        # might have moved the address on purpose.
+        if is_moved_externally(context.holder, resource) or find_possible_mover(context):
             continue
         actual = associations.get(address.allocation_id)
         is_on_holder = actual and actual.interface_id == context.holder.interface_id
@@ -351,6 +356,7 @@ class Reconciler:
         ec2: Reads tags and makes dry runs.
         fleet_store: Reads all clusters, and stores the results of the checks.
         gauges: Publishes the stack's metrics, given their values by name.
+        sleep: Waits for a number of seconds.
         cli_options: The command-line options to add to the commands that alerts suggest.
     """
 
@@ -358,6 +364,7 @@ class Reconciler:
     ec2: Ec2Reader
     fleet_store: CheckStore
     gauges: Callable[[Mapping[str, float]], None]
+    sleep: Callable[[float], None]
     cli_options: str = ""
 
     def __call__(self, _event: Any, context: LambdaContext) -> dict[str, int]:
@@ -395,7 +402,7 @@ class Reconciler:
         run = _Run(self, tags, gap_ms, budget)
         checked, errors = list[ClusterHealth](), list[Exception]()
         unchecked = 0
-        for position, record in enumerate(self.fleet_store.read_clusters(cluster_ids)):
+        for position, record in enumerate(self._read_clusters(cluster_ids, start_ms)):
             pending = len(cluster_ids) - position
             if arbiter.clock() - start_ms > RUN_TIME_LIMIT_MS:
                 unchecked += pending
@@ -432,6 +439,23 @@ class Reconciler:
             raise tags.error or errors[0]
         not_ready = sum(ip.failover != "yes" for health in checked for ip in health.addresses)
         return {"clusters": len(checked), "not_ready": not_ready}
+
+    def _read_clusters(self, cluster_ids: list[str], start_ms: int) -> Iterator[ClusterRecord]:
+        """Yield the record of each cluster. Clusters that have just gone silent come last.
+
+        If no node of a cluster is reporting, the arbiter itself might have been down until this run
+        began. The nodes therefore get one report interval before the cluster is read again.
+        """
+        clock, silent_ids = self.arbiter.clock, []
+        for record in self.fleet_store.read_clusters(cluster_ids):
+            is_silent = record.state and is_cluster_silent(record.state, clock())
+            if is_silent and not record.last_check.outage_keys:
+                silent_ids.append(record.cluster_id)
+            else:
+                yield record
+        if silent_ids:
+            self.sleep(max(0, start_ms + FIRST_REPORT_WAIT_MS - clock()) / 1000)
+            yield from self.fleet_store.read_clusters(silent_ids)
 
 
 @dataclass(frozen=True)

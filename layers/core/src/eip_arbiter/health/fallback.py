@@ -1,0 +1,88 @@
+"""Whether a cluster has a working fallback, and which node used the fallback last.
+
+The *fallback* lets a node move a floating IP to itself while the arbiter is down. Only a node can
+check its own fallback, so everything here comes from the nodes' reports.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from eip_arbiter.decision.context import RuleContext
+from eip_arbiter.decision.models import Node
+from eip_arbiter.health.readiness import unreachable_reason
+from eip_arbiter.text import format_time, quote_untrusted
+
+_MESSAGES = {
+    "ready": "The fallback is ready: a node can move the floating IP while the arbiter is down.",
+    "none": "The cluster has no fallback, so it cannot fail over while the arbiter is down.",
+    "at_risk": "The fallback is not known to work on every node.",
+    "unknown": "The state of the fallback is unknown, because no node is reporting.",
+}
+"""The description of each state of a cluster's fallback."""
+
+
+@dataclass(frozen=True, slots=True)
+class FallbackStatus:
+    """The fallback of one cluster.
+
+    Attributes:
+        state: "ready", "none", "at_risk" or "unknown". Only reachable nodes count.
+        last_mover: The node that has most recently reported a move of its own, or None.
+        moved_at_ms: The time of that move, or 0.
+    """
+
+    state: str
+    last_mover: Node | None = None
+    moved_at_ms: int = 0
+
+    @property
+    def message(self) -> str:
+        """Return one or two sentences for operators."""
+        if self.last_mover is None:
+            return _MESSAGES[self.state]
+        move = f"{self.last_mover.name} at {format_time(self.moved_at_ms)}"
+        return f"{_MESSAGES[self.state]} Last reported fallback move: {move}."
+
+
+def check_fallback(contexts: Sequence[RuleContext]) -> FallbackStatus:
+    """Return the status of a cluster's fallback, given a context for each of its floating IPs."""
+    nodes = _list_reachable_nodes(contexts[0]) if contexts else []
+    if not nodes:
+        state = "unknown"
+    elif list_fallback_faults(contexts[0]):
+        state = "at_risk"
+    else:
+        state = "ready" if any(map(_has_fallback, nodes)) else "none"
+    # A time in the future is false, and would hide the later moves.
+    moves = [
+        FallbackStatus(state, context.state.nodes[instance_id], at_ms)
+        for context in contexts
+        for instance_id, at_ms in context.address.fallback_moves.items()
+        if at_ms <= context.now_ms and instance_id in context.state.nodes
+    ]
+    return max(moves, key=lambda status: status.moved_at_ms, default=FallbackStatus(state))
+
+
+def list_fallback_faults(context: RuleContext) -> list[tuple[Node, str]]:
+    """Return each reachable node on which the cluster's fallback might fail, with the reason.
+
+    The reason is a phrase that follows the node's name. A cluster without a fallback has no faults.
+    """
+    nodes, faults = _list_reachable_nodes(context), []
+    for node in nodes if any(map(_has_fallback, nodes)) else ():
+        if not _has_fallback(node):
+            faults.append((node, "has the fallback turned off, unlike other nodes"))
+        elif node.report and node.report.fallback_error:
+            faults.append((node, f"reports {quote_untrusted(node.report.fallback_error)}"))
+    return faults
+
+
+def _list_reachable_nodes(context: RuleContext) -> list[Node]:
+    nodes = context.state.verified_nodes.values()
+    return [node for node in nodes if not unreachable_reason(context, node)]
+
+
+def _has_fallback(node: Node) -> bool:
+    return node.report is not None and node.report.has_fallback

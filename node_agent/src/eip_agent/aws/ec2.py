@@ -1,0 +1,168 @@
+"""The EC2 calls with which the fallback finds a floating IP and moves it to this node.
+
+See https://docs.aws.amazon.com/AWSEC2/latest/APIReference/Query-Requests.html for the protocol.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from http import HTTPStatus
+from typing import Protocol
+from xml.etree import ElementTree as ET
+
+from eip_contract.state import AddressStatus, NodeStatus, get_private_ip
+
+from eip_agent.aws.client import AwsClock, CredentialProvider, ServiceClient
+from eip_agent.aws.http import AwsError
+from eip_agent.config import Settings
+
+_API_VERSION = "2016-11-15"
+_LOOKUP_TIMEOUT_SECONDS = 3.0
+_MOVE_TIMEOUT_SECONDS = 12.0
+"""The slowest published `AssociateAddress` call took 10 s."""
+_DRY_RUN_SUCCESS = "DryRunOperation"
+"""The error code with which EC2 accepts a dry run."""
+_DESTINATION_TAGS = ("destinationCidrBlock", "destinationIpv6CidrBlock", "destinationPrefixListId")
+
+
+class Ec2(Protocol):
+    """Calls EC2. Use it from one thread. Failed calls raise `AwsError`."""
+
+    def now_ms(self) -> int:
+        """Return the milliseconds since the epoch by AWS's clock. This never blocks."""
+
+    def locate(self, address: AddressStatus) -> frozenset[str]:
+        """Return the IDs of the network interfaces that receive a floating IP's traffic.
+
+        The route tables of an overlay IP can disagree. "" stands for no interface. The result can
+        be a few seconds out of date, because EC2 is eventually consistent.
+        """
+
+    def is_running(self, instance_id: str) -> bool:
+        """Return False if an instance is stopped or gone. A crashed instance is still running."""
+
+    def move(self, address: AddressStatus, node: NodeStatus, *, is_dry_run: bool = False) -> None:
+        """Move a floating IP to a node. The call is idempotent, and can take effect if it fails."""
+
+    def close_ipv4_connections(self) -> None:
+        """Close the connections that a change of the public IP breaks. Any thread may call this."""
+
+
+class Ec2Client:
+    """The `Ec2` that calls AWS. `settings` must have a region and a domain."""
+
+    def __init__(
+        self, settings: Settings, credentials: CredentialProvider, clock: AwsClock
+    ) -> None:
+        self._clock = clock
+        self._lookups, self._moves = (
+            ServiceClient("ec2", "", settings, credentials, clock, read_seconds=seconds)
+            for seconds in (_LOOKUP_TIMEOUT_SECONDS, _MOVE_TIMEOUT_SECONDS)
+        )
+
+    def now_ms(self) -> int:
+        """Return the milliseconds since the epoch by AWS's clock."""
+        return self._clock.now_ms()
+
+    def locate(self, address: AddressStatus) -> frozenset[str]:
+        """Return the IDs of the network interfaces that receive a floating IP's traffic."""
+        if address.elastic_ip:
+            parameters = {"AllocationId.1": address.allocation_id}
+            root = _call(self._lookups, "DescribeAddresses", parameters)
+            return frozenset({root.findtext("{*}addressesSet/{*}item/{*}networkInterfaceId", "")})
+        table_ids, destination = _parse_routes(address)
+        # Unlike a list of IDs, a filter does not fail if a table has been deleted.
+        parameters = _build_filter("route-table-id", table_ids)
+        root = _call(self._lookups, "DescribeRouteTables", parameters)
+        tables = root.iterfind("{*}routeTableSet/{*}item")
+        return frozenset(_find_route_target(table, destination) for table in tables)
+
+    def is_running(self, instance_id: str) -> bool:
+        """Return False if an instance is stopped or gone."""
+        parameters = _build_filter("instance-id", [instance_id])
+        root = _call(self._lookups, "DescribeInstances", parameters)
+        return root.findtext(".//{*}instanceState/{*}name") == "running"
+
+    def move(self, address: AddressStatus, node: NodeStatus, *, is_dry_run: bool = False) -> None:
+        """Move a floating IP to a node. An error in one route table does not stop the others."""
+        errors = []
+        for action, parameters in _list_move_calls(address, node):
+            try:
+                if is_dry_run:
+                    _call(self._moves, action, {**parameters, "DryRun": "true"})
+                else:
+                    _call(self._moves, action, parameters)
+            except AwsError as error:
+                if error.code != _DRY_RUN_SUCCESS:
+                    errors.append(error)
+        if errors:
+            raise errors[0]
+
+    def close_ipv4_connections(self) -> None:
+        """Close the connections that a change of the public IP breaks."""
+        self._lookups.close_ipv4_connections()
+        self._moves.close_ipv4_connections()
+
+
+def check_access(ec2: Ec2, address: AddressStatus, instance_id: str, node: NodeStatus) -> None:
+    """Make each call that the fallback needs, without changing anything.
+
+    Raises:
+        AwsError: EC2 is unreachable, or has denied a call.
+    """
+    ec2.locate(address)
+    ec2.is_running(instance_id)
+    ec2.move(address, node, is_dry_run=True)
+
+
+def _list_move_calls(address: AddressStatus, node: NodeStatus) -> list[tuple[str, dict[str, str]]]:
+    target = {"NetworkInterfaceId": node.interface_id}
+    if address.elastic_ip:
+        parameters = {
+            "AllocationId": address.allocation_id,
+            "PrivateIpAddress": get_private_ip(node.private_ips or (), address.private_ip_index),
+            "AllowReassociation": "true",
+        }
+        return [("AssociateAddress", {**parameters, **target})]
+    table_ids, destination = _parse_routes(address)
+    if destination.startswith("pl-"):
+        key = "DestinationPrefixListId"
+    else:
+        key = "DestinationIpv6CidrBlock" if ":" in destination else "DestinationCidrBlock"
+    return [
+        ("ReplaceRoute", {"RouteTableId": table_id, key: destination, **target})
+        for table_id in table_ids
+    ]
+
+
+def _parse_routes(address: AddressStatus) -> tuple[list[str], str]:
+    """Return the route tables and the destination in an ID such as `rtb-1,rtb-2:10.9.0.1/32=a`."""
+    table_ids, _, route = address.allocation_id.partition(":")
+    return table_ids.split(","), route.partition("=")[0]
+
+
+def _find_route_target(table: ET.Element, destination: str) -> str:
+    for route in table.iterfind("{*}routeSet/{*}item"):
+        if any(route.findtext(f"{{*}}{tag}") == destination for tag in _DESTINATION_TAGS):
+            return route.findtext("{*}networkInterfaceId", "")
+    return ""
+
+
+def _build_filter(name: str, values: list[str]) -> dict[str, str]:
+    numbered = {f"Filter.1.Value.{number}": value for number, value in enumerate(values, 1)}
+    return {"Filter.1.Name": name, **numbered}
+
+
+def _call(client: ServiceClient, action: str, parameters: Mapping[str, str]) -> ET.Element:
+    """Return the root element of EC2's response, or raise `AwsError`."""
+    status, body = client.post_form({"Action": action, "Version": _API_VERSION, **parameters})
+    try:
+        root = ET.fromstring(body)  # noqa: S314 - the response comes from EC2 and has a size limit
+    except (ET.ParseError, ValueError, LookupError):  # The last two mean an unknown encoding.
+        root = ET.Element("unreadable")
+    if status == HTTPStatus.OK and root.tag.rpartition("}")[2] == f"{action}Response":
+        return root
+    code = root.findtext(".//{*}Error/{*}Code", "")
+    is_refused = HTTPStatus.BAD_REQUEST <= status < HTTPStatus.INTERNAL_SERVER_ERROR
+    details = code or f"the response cannot be read (HTTP {status})"
+    raise AwsError("refused" if is_refused else "http", f"{action}: {details}", code)

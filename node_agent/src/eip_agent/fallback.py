@@ -1,0 +1,309 @@
+"""Determines whether this node must move a floating IP itself. This module does no I/O.
+
+A confirmed member takes the IP if the followed resource runs there, no node awaits fencing, the
+arbiter does not do its job, and EC2 shows the IP on no other member that runs the resource. The
+rule compares the wanted state with the real state every few seconds, so it also repairs a late or
+failed EC2 call. `find_objection` is the rule, and the rest of the module maintains its inputs.
+
+Without the arbiter, a node cannot tell a dead peer from a partition. A *rival* is an unreachable
+node that has the IP and is known to have outlived the loss of contact. It keeps the IP for two
+minutes after the last such evidence. The wait must end, because EC2 shows a crashed instance as
+running.
+"""
+
+from __future__ import annotations
+
+import math
+from dataclasses import replace
+
+from eip_contract.state import SETTLED, AddressStatus, ClusterStatus
+
+from eip_agent.snapshot import (
+    NEVER,
+    SETTLING_SECONDS,
+    Condition,
+    FallbackCheck,
+    FallbackState,
+    Rival,
+    SavedState,
+    Snapshot,
+)
+
+_SILENCE_SECONDS = 5.0
+"""How long the arbiter may leave a report unconfirmed. This overlaps Corosync's own timeouts."""
+_UNFINISHED_SECONDS = 10.0
+"""How long the arbiter may take to move an IP that it has granted to this node."""
+_RIVAL_SECONDS = 120.0
+"""How long a rival keeps the IP. With 20 s, a partition of 75 s moved the IP four times."""
+
+
+def find_objection(snapshot: Snapshot, name: str) -> str:
+    """Return why this node must not move a followed resource's IP now, or "" if it must.
+
+    Look up the IP in EC2 first, and pass the result to `record_location`.
+    """
+    if objection := _find_local_objection(snapshot, name):
+        return objection
+    if snapshot.now < _get_overdue_at(snapshot, name):
+        return "the arbiter is responding"
+    if snapshot.now < snapshot.get_fallback(name).isolated_until:
+        return "this node could not reach EC2 either, so the arbiter may be up"
+    return _find_location_objection(snapshot, name)
+
+
+def list_objections(snapshot: Snapshot) -> dict[str, str]:
+    """Return the result of `find_objection` for each followed resource, for display."""
+    return {name: find_objection(snapshot, name) for name in snapshot.settings.resources}
+
+
+def get_needed_at(snapshot: Snapshot, name: str) -> float:
+    """Return from when the rule needs an IP's location, or infinity if it does not."""
+    return math.inf if _find_local_objection(snapshot, name) else _get_overdue_at(snapshot, name)
+
+
+def _get_overdue_at(snapshot: Snapshot, name: str) -> float:
+    return min(
+        snapshot.get_since(Condition.UNCONFIRMED, snapshot.confirmed) + _SILENCE_SECONDS,
+        snapshot.get_since(Condition.UNFINISHED, name) + _UNFINISHED_SECONDS,
+    )
+
+
+def find_setup_problem(status: ClusterStatus, instance_id: str, name: str) -> str:
+    """Return why a node could not take an IP in any outage, given its `SavedState.status`."""
+    if status.node(instance_id).private_ips is None:
+        return "the arbiter has not registered this instance"
+    if name not in status.addresses:
+        return f"the arbiter knows no floating IP that follows {name}"
+    if instance_id not in status.members:
+        return "no other node has confirmed that this instance is a member of the cluster"
+    if status.addresses[name].is_foreign:
+        return f"{status.addresses[name].ip} is in use outside the cluster"
+    problem = status.interface_problem(instance_id, name)
+    return problem and f"this node {problem}"
+
+
+def _find_local_objection(snapshot: Snapshot, name: str) -> str:
+    """Return an objection that depends on neither the arbiter's health nor EC2, or ""."""
+    cluster = snapshot.cluster
+    if not snapshot.settings.has_fallback:
+        return "the fallback is disabled"
+    if problem := find_setup_problem(snapshot.saved.status, snapshot.identity.instance_id, name):
+        return problem
+    is_active = cluster.node_name in snapshot.get_service(name).active_on
+    objections = {
+        f"this node's state is {cluster.state}": cluster.state not in ("online", "standby"),
+        f"{name} does not run on this node": not is_active,
+        "this node has no quorum, so it must stop the resource": cluster.must_stop_resources,
+        "another resource agent moves the IP": snapshot.is_moved_externally(name),
+        f"{' and '.join(sorted(cluster.unclean))} must be fenced first": bool(cluster.unclean),
+    }
+    return next((objection for objection, applies in objections.items() if applies), "")
+
+
+def _find_location_objection(snapshot: Snapshot, name: str) -> str:
+    """Return why the IP must stay where the last lookup found it, or ""."""
+    state, status = snapshot.get_fallback(name), snapshot.status
+    # A clone runs on several nodes. An unreachable peer counts until it has left the membership,
+    # because only then is it known which side has quorum.
+    active_on = snapshot.get_service(name).active_on
+    peers = [node for node in active_on if node != snapshot.cluster.node_name]
+    if state.has_ip:
+        return "this node has the IP"
+    if rival := find_rival(snapshot, name):
+        return f"{status.node(rival).name} has the IP, and may still be serving in a partition"
+    # A failover must not depend on a lookup, but an outage must not make every holder call EC2.
+    is_in_metadata = snapshot.addresses[name].ip in (snapshot.public_ips or ())
+    if state.location is None and (peers or is_in_metadata):
+        return "EC2 does not show where the IP is, and it may already be in the right place"
+    for node in status.nodes.values():
+        if node.name in peers and state.location == frozenset({node.interface_id}):
+            return f"{node.name} has the IP, and runs {name} too"
+    if peers and peers[0] < snapshot.cluster.node_name:
+        return f"{peers[0]} runs {name} too, and the first node by name moves the IP"
+    return ""
+
+
+def find_rival(snapshot: Snapshot, name: str) -> str:
+    """Return the instance ID of the rival that keeps an IP for now, or ""."""
+    state = snapshot.get_fallback(name)
+    if state.rival is None or snapshot.now >= state.rival.expires_at:
+        return ""
+    interface_id = snapshot.status.node(state.rival.instance_id).interface_id
+    is_there = state.location is None or interface_id in state.location
+    return state.rival.instance_id if is_there else ""
+
+
+def _is_reachable(snapshot: Snapshot, instance_id: str) -> bool:
+    cluster, name = snapshot.cluster, snapshot.status.node(instance_id).name
+    is_peer = name != cluster.node_name and name in cluster.members
+    return cluster.is_joined and is_peer and name not in snapshot.lost_peers
+
+
+# The results of EC2 calls.
+
+
+def record_location(snapshot: Snapshot, name: str, location: frozenset[str] | None) -> Snapshot:
+    """Return the snapshot after a lookup in EC2. `location` is None if EC2 returned an error."""
+    state = replace(snapshot.get_fallback(name), location=location, polled_at=snapshot.now)
+    isolated_until = min(state.isolated_until, snapshot.now + _SILENCE_SECONDS)
+    state = replace(state, isolated_until=isolated_until)
+    if location is None:
+        return _with_state(snapshot, name, state)
+    own_id = snapshot.identity.instance_id
+    if location == {snapshot.status.node(own_id).interface_id}:
+        return record_arrival(snapshot, name, state.attempted_at_ms)
+    for instance_id, node in snapshot.status.nodes.items():
+        has_taken_ip = state.has_ip and instance_id != own_id and node.interface_id in location
+        if has_taken_ip and not _is_reachable(snapshot, instance_id):
+            state = replace(state, rival=Rival(instance_id, snapshot.now + _RIVAL_SECONDS))
+    return _with_state(snapshot, name, replace(state, has_ip=False, located_at=NEVER))
+
+
+def record_isolation(snapshot: Snapshot, name: str) -> Snapshot:
+    """Return the snapshot after a lookup that got no response.
+
+    When this node's network returns, the arbiter must get its time to respond. Otherwise a standby
+    node that was isolated could take the IP just before the partitions merge.
+    """
+    state = replace(snapshot.get_fallback(name), polled_at=snapshot.now, isolated_until=math.inf)
+    return _with_state(snapshot, name, state)
+
+
+def record_stopped_rival(snapshot: Snapshot, name: str) -> Snapshot:
+    """Return the snapshot after EC2 has shown that the rival's instance is not running."""
+    return _with_state(snapshot, name, replace(snapshot.get_fallback(name), rival=None))
+
+
+def record_attempt(snapshot: Snapshot, name: str, at_ms: int) -> Snapshot:
+    """Return the snapshot just before a move. The move itself can cut off EC2's response."""
+    return _with_state(snapshot, name, replace(snapshot.get_fallback(name), attempted_at_ms=at_ms))
+
+
+def record_arrival(snapshot: Snapshot, name: str, moved_at_ms: int) -> Snapshot:
+    """Return the snapshot after EC2 has shown an IP here. `moved_at_ms` is 0 without a move."""
+    if moved_at_ms:
+        moves = {**snapshot.saved.moves, name: moved_at_ms}
+        snapshot = replace(snapshot, saved=replace(snapshot.saved, moves=moves))
+    state = FallbackState(has_ip=True, polled_at=snapshot.now, located_at=snapshot.now)
+    return _with_state(snapshot, name, state)
+
+
+def record_check(snapshot: Snapshot, before: Snapshot, error: str) -> Snapshot:
+    """Return the snapshot after a check that began at `before`. `error` is "" if it has passed."""
+    last = snapshot.fallback_check
+    is_repeated_failure = error and last.error and not is_check_outdated(before)
+    failing_since = last.failing_since if is_repeated_failure else snapshot.now
+    check = FallbackCheck(error, snapshot.now, failing_since, before.saved, before.public_ips)
+    return replace(snapshot, fallback_check=check)
+
+
+def is_check_outdated(snapshot: Snapshot) -> bool:
+    """Return True if the last check no longer applies. The route to EC2 can need a public IP."""
+    check = snapshot.fallback_check
+    return check.saved != snapshot.saved or snapshot.public_ips not in (None, check.public_ips)
+
+
+def _with_state(snapshot: Snapshot, name: str, state: FallbackState) -> Snapshot:
+    return replace(snapshot, fallback={**snapshot.fallback, name: state})
+
+
+# What the cluster and the arbiter show.
+
+
+def observe(previous: Snapshot, snapshot: Snapshot) -> Snapshot:
+    """Return the snapshot with the rule's inputs brought up to date after any change."""
+    if not snapshot.settings.has_fallback:
+        return snapshot
+    states = {name: _observe_address(previous, snapshot, name) for name in snapshot.addresses}
+    saved = snapshot.saved
+    if snapshot.status is not previous.status or snapshot.peers != previous.peers:
+        saved = _build_saved_state(snapshot)
+    return replace(snapshot, fallback=states, saved=saved)
+
+
+def _observe_address(previous: Snapshot, snapshot: Snapshot, name: str) -> FallbackState:
+    state = replace(snapshot.get_fallback(name), rival=_update_rival(previous, snapshot, name))
+    if snapshot.get_state(name) in ("stopped", "failed"):
+        return FallbackState(rival=state.rival)
+    if snapshot.is_status_current and _get_overdue_at(snapshot, name) > snapshot.now:
+        return FallbackState(has_ip=snapshot.has_ip(name), rival=state.rival)
+    return state
+
+
+def _update_rival(previous: Snapshot, snapshot: Snapshot, name: str) -> Rival | None:
+    address, rival = snapshot.addresses[name], snapshot.get_fallback(name).rival
+    if name in previous.addresses and previous.addresses[name].term != address.term:
+        rival = None
+    if address.holder and _has_holder_outlived_contact(previous, snapshot, address):
+        return Rival(address.holder, snapshot.now + _RIVAL_SECONDS)
+    if rival and _is_reachable(snapshot, rival.instance_id):
+        # During a merge, the cluster manager can briefly show the rival's resources as stopped.
+        return rival._replace(expires_at=min(rival.expires_at, snapshot.now + SETTLING_SECONDS))
+    return rival
+
+
+def _has_holder_outlived_contact(
+    previous: Snapshot, snapshot: Snapshot, address: AddressStatus
+) -> bool:
+    """Return True if the holder has just reported that it is serving in another partition.
+
+    The report's content is the evidence, because the last report of a dead node can be read after
+    the loss of contact. With fencing, Pacemaker starts the resource here only after the holder has
+    been fenced, so the holder's reports do not matter.
+    """
+    holder, old = snapshot.status.node(address.holder), previous.status.node(address.holder)
+    is_new_report = old.last_report not in (None, holder.last_report) and not holder.is_late
+    return (
+        is_new_report
+        and not snapshot.is_holder(address.resource)
+        and not snapshot.cluster.has_fencing
+        and address.resource in holder.active_resources
+        and snapshot.cluster.node_name not in holder.reachable_nodes
+    )
+
+
+def _build_saved_state(snapshot: Snapshot) -> SavedState:
+    own_id = snapshot.identity.instance_id
+    unrecorded_moves = {
+        name: at_ms
+        for name, at_ms in snapshot.saved.moves.items()
+        if name in snapshot.addresses
+        if snapshot.addresses[name].fallback_moves.get(own_id) != at_ms
+    }
+    has_peer = bool(snapshot.peers)
+    return SavedState(reduce_status(snapshot.status, own_id, has_peer=has_peer), unrecorded_moves)
+
+
+def reduce_status(status: ClusterStatus, instance_id: str, *, has_peer: bool) -> ClusterStatus:
+    """Return the part of the arbiter's state that stays valid during an outage.
+
+    Args:
+        status: The arbiter's state.
+        instance_id: This instance's ID.
+        has_peer: Whether this node has seen another instance in its membership. That confirms the
+            node until the arbiter has a list of members, which a new cluster lacks for a moment.
+    """
+    addresses = {
+        name: AddressStatus(
+            name,
+            address.ip,
+            holder=None,
+            term=0,
+            phase=SETTLED,
+            request_id=None,
+            request_target=None,
+            request_until_ms=0,
+            private_ip_index=address.private_ip_index,
+            allocation_id=address.allocation_id,
+            is_foreign=address.is_foreign,
+        )
+        for name, address in status.addresses.items()
+    }
+    nodes = {
+        node_id: node._replace(
+            last_report=None, is_late=False, reachable_nodes=(), active_resources=()
+        )
+        for node_id, node in status.nodes.items()
+    }
+    members = status.members or ((instance_id,) if has_peer else ())
+    return ClusterStatus(0, addresses, nodes, members=members)

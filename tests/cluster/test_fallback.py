@@ -1,0 +1,175 @@
+"""Failovers while Lambda or DynamoDB is down, and the arbiter's return afterward."""
+
+from __future__ import annotations
+
+import json
+import time
+
+import pytest
+
+from tests.cluster.harness.cluster import Cluster
+from tests.cluster.harness.faults import INJECTORS
+from tests.cluster.harness.scenario import ONE_FENCED_MOVE, ONE_MOVE, scenario
+from tests.cluster.test_partitions import merge, partition_until_cluster_reacts
+from tools.lab.deployment import CLUSTER_ID
+from tools.lab.mailbox import Mailbox
+
+ADOPTION_RULE = "R082"
+ONE_MOVE_WITHOUT_DOWN = {**ONE_MOVE, "down_alerts": 0}
+each_outage = pytest.mark.parametrize("aws_service", ["lambda", "dynamodb"])
+
+
+def expect_adoption(cluster: Cluster, node: str) -> None:
+    """End the outage. The arbiter must credit the move to the node, and leave the IP alone."""
+    if cluster.is_control:
+        return
+    mailbox = Mailbox(cluster.aws)
+    with cluster.expect_no_gap():
+        cluster.observe(5)
+        returned_at = time.monotonic()
+        cluster.restore_aws()
+        cluster.aws.invoke("Reconciler", {})  # At this moment, its reports are the most outdated.
+        cluster.observe()
+        cluster.aws.invoke("Reconciler", {})
+    assert {address["active_node"] for address in cluster.read_status()["addresses"]} == {node}
+    assert not [
+        move for ip in cluster.world.resources for move in cluster.world.moves(ip, returned_at)
+    ]
+    entries = json.loads(cluster.run_cli("history", CLUSTER_ID, "--json").stdout)["entries"]
+    assert any(
+        each["rule"] == ADOPTION_RULE and f"{node} moved" in each["message"] for each in entries
+    )
+    emails = mailbox.receive()
+    assert any(f"{node} moved" in email.text for email in emails), emails
+
+
+@each_outage
+@scenario("web", has_control=True, downtime_seconds=35, **ONE_MOVE_WITHOUT_DOWN)
+@scenario("overlay", downtime_seconds=45, **ONE_MOVE_WITHOUT_DOWN)
+@scenario("postgres", has_control=True, downtime_seconds=90, down_alerts=0, **ONE_FENCED_MOVE)
+def test_service_fails_over_while_arbiter_is_down(cluster: Cluster, aws_service: str) -> None:
+    cluster.fail_aws_service(aws_service)
+    cluster.power_off(cluster.active)
+    cluster.wait_until_served(cluster.standby)
+    expect_adoption(cluster, cluster.standby)
+
+
+@each_outage
+@scenario("web", downtime_seconds=26, **ONE_MOVE_WITHOUT_DOWN)
+@scenario("overlay", downtime_seconds=40, **ONE_MOVE_WITHOUT_DOWN)
+@scenario("postgres", downtime_seconds=36, **ONE_MOVE_WITHOUT_DOWN)
+def test_ip_follows_planned_stop_while_arbiter_is_down(cluster: Cluster, aws_service: str) -> None:
+    cluster.fail_aws_service(aws_service)
+    cluster.stop_corosync(cluster.active)
+    cluster.wait_until_served(cluster.standby)
+    expect_adoption(cluster, cluster.standby)
+
+
+@each_outage
+@scenario("web", downtime_seconds=26, **ONE_MOVE_WITHOUT_DOWN)
+@scenario("overlay", downtime_seconds=40, **ONE_MOVE_WITHOUT_DOWN)
+@scenario("postgres", downtime_seconds=36, **ONE_MOVE_WITHOUT_DOWN)
+def test_ip_follows_reboot_while_arbiter_is_down(cluster: Cluster, aws_service: str) -> None:
+    cluster.fail_aws_service(aws_service)
+    reboot(cluster, cluster.active)
+    cluster.wait_until_served(cluster.standby)
+    expect_adoption(cluster, cluster.standby)
+
+
+def reboot(cluster: Cluster, node: str) -> None:
+    with INJECTORS["reboot"](cluster.environment, node) as verify:
+        assert verify() == ""
+    cluster.rejoin()
+
+
+@scenario("reference", in_ci=True, downtime_seconds=35, **ONE_MOVE_WITHOUT_DOWN)
+def test_node_takes_over_after_it_rebooted_during_outage(cluster: Cluster) -> None:
+    cluster.fail_aws_service("dynamodb")
+    reboot(cluster, cluster.standby)
+    cluster.wait_until_idle()
+    assert "does not run on this node" in cluster.run("eip-agent status || true", cluster.standby)
+    cluster.power_off(cluster.active)
+    cluster.wait_until_served(cluster.standby)
+    expect_adoption(cluster, cluster.standby)
+
+
+@scenario("three-nodes", downtime_seconds=50, **ONE_MOVE_WITHOUT_DOWN)
+@scenario("two-ips", "ipv6-only", downtime_seconds=35, **ONE_MOVE_WITHOUT_DOWN)
+def test_node_takes_over_after_its_agent_restarted_during_outage(cluster: Cluster) -> None:
+    survivors = [node for node in cluster.nodes if node != cluster.active]
+    cluster.fail_aws_service("dynamodb")
+    for node in survivors:
+        cluster.kill_agent(node)
+        cluster.start_agent(node)
+    cluster.power_off(cluster.active)
+    cluster.wait_until_served(*survivors)
+    cluster.wait_until_idle()
+    expect_adoption(cluster, str(cluster.world.holder()))
+
+
+@scenario("reference", restarts=1)
+def test_cloned_instance_does_not_act_while_arbiter_is_down(cluster: Cluster) -> None:
+    """The clone has the standby node's disk, tags and permissions, and can read the table."""
+    clone = cluster.standby
+    cluster.power_off(clone)
+    cluster.partition(clone)
+    cluster.world.replace(clone)
+    cluster.machines.power_on(clone)
+    cluster.observe()
+    cluster.fail_aws_service("lambda")
+    cluster.wait(lambda: cluster.machines.started_on("eip"), "Pacemaker runs the resource")
+    cluster.observe()
+    assert "no other node has confirmed" in cluster.run("eip-agent status || true", clone)
+    cluster.power_off(clone)
+
+
+@scenario("no-fallback", downtime_seconds=75, **ONE_MOVE)
+def test_failover_waits_for_arbiter_if_fallback_is_disabled(cluster: Cluster) -> None:
+    cluster.fail_aws_service("lambda")
+    cluster.power_off(cluster.active)
+    cluster.observe(25)
+    assert cluster.world.holder() == cluster.active
+    assert "the fallback is disabled" in cluster.run("eip-agent status || true", cluster.standby)
+    cluster.restore_aws()
+    cluster.wait_until_served(cluster.standby)
+
+
+@each_outage
+@scenario("web", active_node="n2", restarts=1, down_alerts=0)
+def test_short_outage_during_partition_causes_no_move(cluster: Cluster, aws_service: str) -> None:
+    partition_until_cluster_reacts(cluster)
+    cluster.fail_aws_service(aws_service)
+    cluster.observe(12)
+    cluster.restore_aws()
+    cluster.observe(10)
+    merge(cluster)
+
+
+def partition_during_outage(cluster: Cluster, aws_service: str) -> None:
+    """Partition the cluster for 75 s. The standby node cannot know that its peer is alive."""
+    cluster.fail_aws_service(aws_service)
+    ends_at = time.monotonic() + 75
+    cluster.partition(cluster.standby)
+    cluster.wait_until_served(cluster.standby)
+    cluster.observe(3)
+    with cluster.expect_no_gap():
+        cluster.observe(ends_at - time.monotonic())
+
+
+@each_outage
+@scenario("web", downtime_seconds=14, **ONE_MOVE_WITHOUT_DOWN)
+def test_long_partition_during_outage_causes_one_move(cluster: Cluster, aws_service: str) -> None:
+    partition_during_outage(cluster, aws_service)
+    with cluster.expect_no_gap():
+        merge(cluster)
+    expect_adoption(cluster, cluster.standby)
+
+
+@each_outage
+@scenario("web", downtime_seconds=14, **ONE_MOVE_WITHOUT_DOWN)
+@scenario("overlay", downtime_seconds=30, **ONE_MOVE_WITHOUT_DOWN)
+def test_arbiter_adopts_move_during_partition(cluster: Cluster, aws_service: str) -> None:
+    partition_during_outage(cluster, aws_service)
+    expect_adoption(cluster, cluster.standby)
+    with cluster.expect_no_gap():
+        merge(cluster)

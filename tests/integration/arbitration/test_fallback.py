@@ -1,0 +1,414 @@
+"""Tests for the return of the arbiter after an outage in which a node has used its fallback."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from itertools import permutations
+from typing import Any
+
+import pytest
+from eip_arbiter.arbitration.notifications import ADDRESS_MOVED, PROBLEM_OPENED, Notification
+from eip_arbiter.decision.models import Phase
+from eip_arbiter.reconciler.delivery import AlertSender
+from eip_arbiter.text import format_time, format_timestamp
+from eip_contract.report import NodeReport, Suspect
+
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import LocalArbiter
+from tests.support.local_reconciler import LocalReconciler, SingleClusterEc2
+from tests.support.stack_fixtures import NewCluster
+
+VIP = "10.99.0.10"
+both_kinds = pytest.mark.parametrize("web", ["elastic-ip", "route"], indirect=True)
+
+
+class Web(LocalReconciler):
+    """Two confirmed members that have the fallback. The service and its IP begin on n1."""
+
+    def __init__(self, local: LocalArbiter, cluster: Cluster) -> None:
+        super().__init__(local, cluster)
+        ec2 = SingleClusterEc2(local.ec2, cluster.id, local.arbiter.providers)  # type: ignore[arg-type]
+        self.reconciler = replace(self.reconciler, ec2=ec2)
+        self.moved_at_ms: dict[str, int] = {}
+        local.deliver(cluster.stands_by("n2"))
+        local.deliver(cluster.claims("n1", lost=()))
+        # The reconciler ignores an IP's location during the first minute after a move.
+        local.wait(70)
+        for _ in range(3):
+            local.wait(7)
+            self.deliver(self.report("n1", "started"))
+            self.deliver(self.report("n2", "stopped"))
+        self.notifier.records.clear()
+        self.since = cluster.aws.journal.now()
+
+    def report(self, node: str, state: str, *, alone: bool = False, **changes: Any) -> NodeReport:
+        """Build a report with the node's true metadata and its last fallback move."""
+        cluster, peer = self.cluster, "n2" if node == "n1" else "n1"
+        has_ip = cluster.world.holder() == node and not cluster.world.overlays
+        fields = {
+            "state": state,
+            "for_ms": 20_000,
+            "has_fallback": True,
+            "peers": (cluster.instance(peer),),
+            "public_ips": (cluster.public_ip,) if has_ip else (),
+            "pending_claims": ("eip",) if state == "started" and cluster.holder != node else (),
+            "fallback_moved_at_ms": self.moved_at_ms.get(node, 0),
+            "lost": (peer,) if alone else (),
+            "next_report_within_ms": 1_000 if alone else 10_000,
+        }
+        report = cluster.report(node, **(fields | changes))
+        return replace(report, suspects=(Suspect(peer, 20_000),) if alone else ())
+
+    def deliver(self, report: NodeReport, after_seconds: float = 0.2, delay_ms: int = 0) -> None:
+        """Handle a report as the arbitration function does, including the check for outages."""
+        self.local.wait(after_seconds)
+        state = self.local.arbiter.on_report(report, self.local.now_ms - delay_ms)
+        AlertSender(self.local.arbiter, self.local.fleet).check_outages(state, "")
+
+    def run_while(self, action: Callable[[], None]) -> None:
+        """Run the reconciler, and call `action` if the reconciler waits for reports."""
+        self.reconciler = replace(self.reconciler, sleep=lambda _: action())
+        self.run_once(1)
+
+    def move_ip(self, node: str) -> None:
+        """Move the IP in EC2, without the arbiter."""
+        world = self.cluster.world
+        if not world.overlays:
+            world.associate(node)
+        for table in world.overlays["eip"].tables if world.overlays else ():
+            self.cluster.aws.client("ec2", "lab").replace_route(
+                RouteTableId=table,
+                DestinationCidrBlock=f"{VIP}/32",
+                NetworkInterfaceId=world.nodes[node].interface_id,
+            )
+        self.since = self.cluster.aws.journal.now()
+
+    def use_fallback(self, node: str, outage_seconds: float = 40) -> None:
+        """Let an outage of the arbiter pass, in which the node moves the IP to itself after 6 s."""
+        self.move_ip(node)
+        self.moved_at_ms[node] = self.local.now_ms + 6_000
+        self.local.wait(outage_seconds)
+
+    def list_sent(self, detail_type: str) -> list[Notification]:
+        return [each for each in self.notifier.records if each.detail_type == detail_type]
+
+    def list_history(self) -> list[dict[str, Any]]:
+        """Return the history entries of rule R082, newest first."""
+        entries = self.local.query("history", self.cluster)["entries"]
+        return [entry for entry in entries if entry["rule"] == "R082"]
+
+    def assert_adopted_on_n2(self) -> None:
+        address = self.cluster.address
+        assert (self.cluster.holder, address.rule, address.phase) == ("n2", "R082", Phase.SETTLED)
+        assert self.cluster.world.holder() == "n2"
+        assert self.cluster.world.moves("eip", self.since) == []
+        assert len(self.list_sent(ADDRESS_MOVED)) == 1
+        assert "down" not in [each.detail["kind"] for each in self.list_sent(PROBLEM_OPENED)]
+
+
+@pytest.fixture
+def web(request: pytest.FixtureRequest, new_cluster: NewCluster, local: LocalArbiter) -> Web:
+    if getattr(request, "param", "") == "route":
+        request.getfixturevalue("routing")
+        return Web(local, new_cluster(resources=(), overlays={"eip": VIP}))
+    return Web(local, new_cluster())
+
+
+# Adoption.
+
+
+@both_kinds
+def test_move_is_adopted_once_and_announced_with_its_node_and_time(web: Web) -> None:
+    web.use_fallback("n2")
+    moved_at_ms, n2 = web.moved_at_ms["n2"], web.cluster.instance("n2")
+    for _ in range(3):
+        web.deliver(web.report("n2", "started", alone=True))
+    web.assert_adopted_on_n2()
+    assert [call.service for call in web.cluster.calls(web.since, "local")].count("ec2") == 1
+    address = web.cluster.address
+    actual = web.local.arbiter.providers[address.kind].locate(address.allocation_id)
+    assert actual is not None
+    assert (address.term, address.association_id) == (2, actual.association_id)
+    assert address.fallback_moves == {n2: moved_at_ms}
+    text = f"n2 moved the IP itself at {format_time(moved_at_ms)}"
+    (entry,), (moved,) = web.list_history(), web.list_sent(ADDRESS_MOVED)
+    assert text in entry["message"]
+    assert text in moved.detail["details"]
+    assert entry["facts"]["fallback_moved_at_ms"] == moved.detail["fallback_moved_at_ms"]
+    assert moved.detail["from"]["node"] == entry["facts"]["previous_node"] == "n1"
+    last_move = web.local.query("status", web.cluster)["fallback"]["last_move"]
+    assert last_move == {"node": "n2", "instance": n2, "at": format_timestamp(moved_at_ms)}
+
+
+def test_move_is_adopted_although_a_newer_report_arrives_during_the_lookup(web: Web) -> None:
+    web.use_fallback("n2")
+    store, now_ms = web.local.arbiter.store, web.local.now_ms
+    store.record_report(web.report("n2", "started", alone=True), now_ms)
+    read_before_lookup = web.cluster.snapshot
+    store.record_report(web.report("n2", "started", alone=True), now_ms)
+    web.local.arbiter.reconcile(read_before_lookup)
+    web.assert_adopted_on_n2()
+
+
+@both_kinds
+def test_ip_returns_to_the_old_holder_if_the_mover_has_stopped_the_service(web: Web) -> None:
+    web.use_fallback("n2")
+    web.deliver(web.report("n2", "stopped"))
+    web.assert_adopted_on_n2()
+    web.deliver(web.report("n1", "started"))
+    assert (web.cluster.world.holder(), web.cluster.address.rule) == ("n1", "R061")
+    web.run_once(1)
+    assert web.cluster.address.fallback_moves, "moves and the tag sync must keep the record"
+
+
+@pytest.mark.parametrize("first", ["n1", "n2"])
+def test_later_of_two_moves_is_adopted_and_the_earlier_is_recorded(web: Web, first: str) -> None:
+    web.use_fallback("n2")
+    web.use_fallback("n1")
+    for node in (first, *["n1", "n2"] * 3):
+        web.deliver(web.report(node, "started" if node == "n1" else "stopped"), 4)
+    assert web.cluster.holder == "n1"
+    assert web.cluster.world.moves("eip", web.since) == []
+    kinds = {entry["facts"]["node"]: entry["kind"] for entry in web.list_history()}
+    assert kinds == {"n1": "grant", "n2": "update"}
+
+
+def test_unfinished_move_is_adopted_only_after_its_deadline(web: Web) -> None:
+    web.deliver(web.report("n1", "stopped", for_ms=0))
+    claim = web.report("n2", "started")
+    web.local.run_and_crash(2, lambda: web.deliver(claim))
+    assert (web.cluster.holder, web.cluster.address.phase) == ("n2", Phase.MOVING)
+    web.use_fallback("n2", outage_seconds=7)
+    web.deliver(web.report("n2", "started"))
+    assert web.list_history() == []
+    web.deliver(web.report("n2", "started"), 3)
+    web.assert_adopted_on_n2()
+
+
+def test_move_is_adopted_once_a_lagging_lookup_shows_it(web: Web) -> None:
+    web.cluster.aws.faults.describe_as_of = web.cluster.aws.journal.now()
+    web.use_fallback("n2", outage_seconds=7)
+    for node in ("n2", "n1", "n2", "n1"):
+        # The metadata of n2 lags too, but that of n1 does not.
+        web.deliver(web.report(node, "started", alone=True, public_ips=()), 0.5)
+    assert (web.cluster.holder, web.list_history()) == ("n1", [])
+    web.cluster.aws.faults.describe_as_of = None
+    web.deliver(web.report("n2", "started", alone=True))
+    web.assert_adopted_on_n2()
+
+
+@pytest.mark.parametrize("is_temporary", [True, False])
+def test_failed_lookup_is_repeated_for_a_limited_time(web: Web, is_temporary: bool) -> None:
+    web.use_fallback("n2")
+    web.cluster.aws.faults.set("error", principal="local", operation="DescribeAddresses")
+    web.deliver(web.report("n2", "stopped"))
+    assert web.list_history() == []
+    if is_temporary:
+        web.cluster.aws.faults.clear()
+    for _ in range(2):
+        web.deliver(web.report("n2", "stopped"), 8)
+    assert [entry["kind"] for entry in web.list_history()] == [
+        "grant" if is_temporary else "update"
+    ]
+
+
+def test_removed_node_is_dropped_from_the_recorded_moves(web: Web) -> None:
+    web.use_fallback("n2")
+    web.deliver(web.report("n2", "started", alone=True))
+    state, (n1, n2) = web.cluster.snapshot, map(web.cluster.instance, ("n1", "n2"))
+    assert state.without_nodes([n1]).addresses["eip"].fallback_moves.keys() == {n2}
+    assert state.without_nodes([n2]).addresses["eip"].fallback_moves == {}
+
+
+# Forged moves.
+
+
+@both_kinds
+@pytest.mark.parametrize("age_ms", [0, 60_000, -60_000, -(2**52)])
+def test_forged_move_is_recorded_but_does_not_take_the_ip(web: Web, age_ms: int) -> None:
+    web.moved_at_ms["n2"] = web.local.now_ms - age_ms
+    for _ in range(9):
+        web.deliver(web.report("n2", "started", alone=True), 0.9)
+        web.deliver(web.report("n1", "started", alone=True), 0.9)
+    assert (web.cluster.world.holder(), web.cluster.address.term) == ("n1", 1)
+    (entry,) = web.list_history()
+    assert entry["message"].endswith("but EC2 does not show it there")
+    assert web.list_sent(ADDRESS_MOVED) == []
+    assert web.local.query("status", web.cluster)["outcome"] == "ok"
+
+
+def test_previous_holder_cannot_use_a_lagging_lookup_to_get_the_ip_back(web: Web) -> None:
+    web.cluster.aws.faults.describe_as_of = web.cluster.aws.journal.now()
+    web.deliver(web.report("n1", "stopped"))
+    web.deliver(web.report("n2", "started"))
+    web.deliver(web.report("n1", "stopped", fallback_moved_at_ms=web.local.now_ms))
+    assert web.cluster.holder == "n2"
+
+
+def test_move_of_an_unconfirmed_instance_is_ignored(cluster: Cluster, local: LocalArbiter) -> None:
+    local.settle_on_n1(cluster)
+    cluster.world.associate("n2")
+    local.deliver(cluster.stands_by("n2", fallback_moved_at_ms=local.now_ms), 20)
+    assert (cluster.holder, cluster.address.fallback_moves) == ("n1", {})
+
+
+def test_holder_that_invents_moves_causes_only_one_email(web: Web) -> None:
+    for _ in range(3):
+        web.deliver(web.report("n1", "started", fallback_moved_at_ms=web.local.now_ms))
+    assert [each.detail.get("quiet") for each in web.list_sent(ADDRESS_MOVED)] == [None, True, True]
+
+
+# The order of events when the arbiter returns.
+
+
+@both_kinds
+@pytest.mark.parametrize("order", permutations(("n1", "n2", "reconciler")), ids="-".join)
+@pytest.mark.parametrize("old_holder", ["partitioned", "stopped"])
+def test_return_causes_no_move_and_no_alert(web: Web, order: list[str], old_holder: str) -> None:
+    web.use_fallback("n2")
+    actors = [*order, "reconciler"]
+
+    def act() -> None:
+        actor = actors.pop(0)
+        if actor == "reconciler":
+            web.run_while(act)
+        elif old_holder == "partitioned":
+            web.deliver(web.report(actor, "started", alone=True), 1)
+        else:
+            state = "started" if actor == "n2" else "stopped"
+            web.deliver(web.report(actor, state, active_on=("n2",)), 9)
+
+    while actors:
+        act()
+    web.assert_adopted_on_n2()
+
+
+@pytest.mark.parametrize("outage_seconds", [13, 30, 100, 3_600])
+@pytest.mark.parametrize("is_stopped_in_ec2", [False, True])
+def test_reconciler_that_runs_first_sends_no_alert_about_a_dead_holder(
+    web: Web, outage_seconds: int, is_stopped_in_ec2: bool
+) -> None:
+    web.use_fallback("n2", outage_seconds)
+    if is_stopped_in_ec2:
+        web.local.arbiter.on_instance_state(web.cluster.instance("n1"), "stopped", web.local.now_ms)
+    web.run_while(lambda: web.deliver(web.report("n2", "started", alone=True)))
+    web.assert_adopted_on_n2()
+
+
+@pytest.mark.parametrize("order", permutations(("n1", "n2", "reconciler")), ids="-".join)
+def test_return_without_a_move_causes_no_alert(web: Web, order: list[str]) -> None:
+    web.local.wait(100)
+    for actor in order:
+        if actor == "reconciler":
+            web.run_while(lambda: web.deliver(web.report("n2", "stopped")))
+        else:
+            web.deliver(web.report(actor, "started" if actor == "n1" else "stopped"), 5)
+    assert web.notifier.kinds == []
+
+
+def test_outage_that_continues_after_the_return_is_alerted_after_its_grace_period(web: Web) -> None:
+    web.local.wait(100)
+    for seconds in (0, 7, 7.9):
+        web.deliver(web.report("n2", "stopped", alone=True), seconds)
+    assert web.notifier.kinds == []
+    web.deliver(web.report("n2", "stopped", alone=True), 0.1)
+    assert web.notifier.kinds == [PROBLEM_OPENED]
+
+
+def test_cluster_that_stays_silent_is_alerted_by_the_first_run(web: Web) -> None:
+    web.run_once()
+    assert web.notifier.kinds == [PROBLEM_OPENED]
+
+
+@pytest.mark.parametrize("web", ["route"], indirect=True)
+def test_route_is_restored_if_its_mover_dies_before_it_reports(web: Web) -> None:
+    web.use_fallback("n2")
+    for _ in range(7):
+        web.deliver(web.report("n1", "started", alone=True), 2)
+    assert (web.cluster.world.holder(), web.cluster.address.phase) == ("n1", Phase.SETTLED)
+
+
+@pytest.mark.parametrize("web", ["route"], indirect=True)
+def test_route_is_checked_once_and_not_changed_after_an_outage_without_a_move(web: Web) -> None:
+    web.local.wait(40)
+    for node, state in [("n1", "started"), ("n2", "stopped")] * 3:
+        web.deliver(web.report(node, state))
+    calls = web.cluster.calls(web.since, "local")
+    assert [call.operation for call in calls if call.service == "ec2"] == ["DescribeRouteTables"]
+    assert web.notifier.kinds == []
+
+
+def test_short_outage_that_hides_a_partition_does_not_undo_the_move(web: Web) -> None:
+    web.use_fallback("n2", outage_seconds=8)
+    web.deliver(web.report("n1", "started", alone=True))
+    web.deliver(web.report("n2", "started", alone=True))
+    web.assert_adopted_on_n2()
+
+
+def test_backlog_from_before_the_move_does_not_repeat_it(web: Web) -> None:
+    backlog = [web.report("n1", "stopped"), web.report("n2", "started")]
+    web.use_fallback("n2", outage_seconds=20)
+    for report in backlog:
+        web.deliver(report, delay_ms=19_000)
+    web.deliver(web.report("n2", "started"))
+    web.assert_adopted_on_n2()
+
+
+@both_kinds
+def test_ip_is_moved_back_if_the_mover_never_reports(web: Web) -> None:
+    web.use_fallback("n2")
+    for seconds, expected in ((0, "n2"), (11, "n2"), (1, "n1")):
+        web.deliver(web.report("n1", "started", alone=True), seconds)
+        web.run_once(0)
+        assert web.cluster.world.holder() == expected
+
+
+def test_failover_after_the_return_does_not_wait_for_the_dead_holder(web: Web) -> None:
+    web.local.wait(40)
+    for _ in range(4):
+        web.deliver(web.report("n2", "started", alone=True), 1)
+    assert (web.cluster.world.holder(), web.cluster.address.rule) == ("n2", "R070")
+
+
+# Status.
+
+
+@pytest.mark.parametrize(
+    ("has_fallback", "state", "text"), [(True, "ready", "is ready"), (False, "none", "no fallback")]
+)
+def test_cluster_is_ok_if_all_nodes_or_no_nodes_have_the_fallback(
+    web: Web, has_fallback: bool, state: str, text: str
+) -> None:
+    web.deliver(web.report("n1", "started", has_fallback=has_fallback))
+    web.deliver(web.report("n2", "stopped", has_fallback=has_fallback))
+    status = web.local.query("status", web.cluster)
+    assert (status["state"], status["fallback"]["state"]) == ("ok", state)
+    checks = {each["check"]: each for each in web.local.query("doctor", web.cluster)["checks"]}
+    assert checks["fallback"]["ok"]
+    assert text in checks["fallback"]["message"]
+
+
+@pytest.mark.parametrize(
+    ("changes", "text"),
+    [
+        ({"has_fallback": False}, "n2 has the fallback turned off"),
+        ({"fallback_error": "see <https://x.io>"}, "n2 reports “see (https[:]//x[.]io)”"),
+    ],
+)
+def test_cluster_is_at_risk_while_the_fallback_of_a_node_might_fail(
+    web: Web, changes: dict[str, Any], text: str
+) -> None:
+    web.deliver(web.report("n2", "stopped", **changes))
+    status = web.local.query("status", web.cluster)
+    (problem,) = status["problems"]
+    assert status["state"] == status["fallback"]["state"] == "at_risk"
+    assert (problem["kind"], problem["command"]) == ("fallback", "eip-agent doctor")
+    assert text in problem["details"]
+    web.deliver(web.report("n2", "stopped"))
+    assert web.local.query("status", web.cluster)["state"] == "ok"
+
+
+def test_fallback_is_unknown_while_no_node_reports(web: Web) -> None:
+    web.local.wait(60)
+    assert web.local.query("status", web.cluster)["fallback"]["state"] == "unknown"

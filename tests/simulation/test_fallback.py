@@ -1,0 +1,51 @@
+"""While the arbiter is down, the node that runs the service moves the IP itself (I10 to I13)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from tests.simulation.episodes import run_scenario
+from tests.simulation.faults import Fault
+from tests.simulation.plans import Plan
+
+PLAN = Plan(has_fallback=True)
+OUTAGE = Fault("dynamodb_outage", 0, 40)
+
+
+@pytest.mark.parametrize(
+    ("outage", "fault", "kind"),
+    [("lambda_outage", "power_loss", "elastic"), ("dynamodb_outage", "reboot", "overlay")],
+)
+def test_node_takes_the_ip_during_an_outage_and_the_arbiter_adopts_the_move(
+    outage: str, fault: str, kind: str
+) -> None:
+    plan = replace(PLAN, ips={"web": kind})
+    outcome = run_scenario(plan, Fault(outage, 0, 30), Fault(fault, 1, 35))
+    assert outcome.first_served_at["n2"] <= 15
+    assert (outcome.moves, outcome.grants) == (1, {"R082": 1})
+
+
+def test_node_that_has_rebooted_during_the_outage_takes_the_ip() -> None:
+    outcome = run_scenario(PLAN, OUTAGE, Fault("reboot", 1, 5, node=1), Fault("power_loss", 22, 18))
+    assert outcome.serving_at_end == "n2"
+
+
+def test_short_outage_during_a_partition_causes_no_move() -> None:
+    outcome = run_scenario(PLAN, Fault("partition", 0, 40), Fault("lambda_outage", 15, 12))
+    assert (outcome.moves, outcome.downtime_seconds) == (0, 0)
+
+
+def test_partition_during_an_outage_causes_one_move_and_no_downtime() -> None:
+    outcome = run_scenario(PLAN, Fault("lambda_outage", 0, 90), Fault("partition", 5, 75))
+    assert (outcome.serving_at_end, outcome.moves, outcome.downtime_seconds) == ("n2", 1, 0)
+
+
+def test_node_does_not_wait_for_a_rival_whose_instance_is_stopped() -> None:
+    faults = (
+        Fault("partition", 0, 50),
+        Fault("lambda_outage", 15, 35),
+        Fault("instance_stop", 25, 25),
+    )
+    assert run_scenario(PLAN, *faults).serving_at_end == "n2"
