@@ -138,7 +138,7 @@ Resources:
         - !Ref AWS::NoValue
 
   AlertTopic:
-    # Sends an email for each move, problem and alarm. Programs should use the event bus instead.
+    # Sends the reconciler's emails and the alarms. Programs should use the event bus instead.
     Type: AWS::SNS::Topic
     Properties:
       DisplayName: EIP Arbiter
@@ -313,7 +313,7 @@ Resources:
     Metadata: {SkipBuild: true}
     Properties:
       CodeUri: functions/api
-      Description: Runs operator commands from the CLI, the dashboard or a direct invocation
+      Description: Runs operator commands from the CLI or a direct invocation
       Role: !GetAtt ApiRole.Arn
       Timeout: 25  # The function waits up to 15 s for the outcome of a failover request.
       MemorySize: 1769  # One full vCPU, because a user is waiting. The shorter run time offsets the cost.
@@ -346,9 +346,6 @@ Resources:
       Description: Renders the custom widget on the CloudWatch dashboard
       Role: !GetAtt DashboardRole.Arn
       MemorySize: 1769  # One full vCPU, for the same reason as in Api.
-      Environment:
-        Variables:
-          API_FUNCTION_ARN: !GetAtt Api.Arn
       LoggingConfig: {LogGroup: !Ref DashboardLogs}
 
   ArbitrationLogs:
@@ -420,7 +417,7 @@ Resources:
                 Action: [logs:CreateLogStream, logs:PutLogEvents]
                 Resource: !GetAtt ArbitrationLogs.Arn
               # These services call KMS with the caller's permissions. A role cannot use the key directly, so
-              # its other statements still determine which log group, topic and queue it can access.
+              # its other statements still determine which log group and queue it can access.
               - &UseKeyStatement !If
                 - HasKmsKey
                 - Effect: Allow
@@ -430,7 +427,6 @@ Resources:
                     StringEquals:
                       kms:ViaService:
                         - !Sub logs.${AWS::Region}.amazonaws.com
-                        - !Sub sns.${AWS::Region}.amazonaws.com
                         - !Sub sqs.${AWS::Region}.amazonaws.com
                 - !Ref AWS::NoValue
         - PolicyName: dead-letters
@@ -452,19 +448,16 @@ Resources:
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
-              - Effect: Allow
+              - &PutMoveEventStatement
+                Effect: Allow
                 Action: events:PutEvents
                 Resource: *BusArn
                 Condition:
                   ForAllValues:StringEquals:
                     events:source: eip-arbiter
-                    events:detail-type: [Address Moved, Problem Opened, Problem Resolved]
+                    events:detail-type: Address Moved
                   # ForAllValues is also true if a key is absent, so both keys are required.
                   "Null": {"events:source": "false", "events:detail-type": "false"}
-              - &PublishAlertStatement
-                Effect: Allow
-                Action: sns:Publish
-                Resource: !Ref AlertTopic
         - &AddressesPolicy
           PolicyName: addresses
           PolicyDocument:
@@ -527,7 +520,7 @@ Resources:
             Version: "2012-10-17"
             Statement:
               - Effect: Allow
-                Action: dynamodb:BatchGetItem
+                Action: [dynamodb:BatchGetItem, dynamodb:Query]  # Query reads a cluster's history.
                 Resource: !GetAtt Table.Arn
         - PolicyName: notifications
           PolicyDocument:
@@ -541,7 +534,16 @@ Resources:
                     events:source: eip-arbiter
                     events:detail-type: [Address Moved, Problem Opened, Problem Resolved, Heartbeat]
                   "Null": {"events:source": "false", "events:detail-type": "false"}
-              - *PublishAlertStatement
+              - Effect: Allow
+                Action: sns:Publish
+                Resource: !Ref AlertTopic
+              - !If
+                - HasKmsKey
+                - Effect: Allow
+                  Action: [kms:Decrypt, kms:GenerateDataKey]
+                  Resource: !Ref KmsKeyArn
+                  Condition: {StringEquals: {kms:ViaService: !Sub "sns.${AWS::Region}.amazonaws.com"}}
+                - !Ref AWS::NoValue
         # The reconciler has the same EC2 permissions as the arbitration function, because it reads the same
         # tags and its dry runs must predict whether that function's moves would succeed.
         - *AddressesPolicy
@@ -563,26 +565,11 @@ Resources:
               - *UseKeyStatement
         - *StatePolicy
         - *AllClustersPolicy
-        - PolicyName: history
-          PolicyDocument:
-            Version: "2012-10-17"
-            Statement:
-              - Effect: Allow
-                Action: dynamodb:Query
-                Resource: !GetAtt Table.Arn
         - PolicyName: notifications
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
-              - Effect: Allow
-                Action: events:PutEvents
-                Resource: *BusArn
-                Condition:
-                  ForAllValues:StringEquals:
-                    events:source: eip-arbiter
-                    events:detail-type: Address Moved
-                  "Null": {"events:source": "false", "events:detail-type": "false"}
-              - *PublishAlertStatement
+              - *PutMoveEventStatement
               # `doctor` warns about a subscription that receives no alerts.
               - &ListSubscriptionsStatement
                 Effect: Allow
@@ -652,7 +639,7 @@ Resources:
     Type: AWS::IAM::ManagedPolicy
     Properties:
       # Changing the description replaces the policy, and existing roles would keep the old policy.
-      Description: What a person needs for the command eip-arbiter and for the dashboard with its buttons
+      Description: Full access to the EIP Arbiter CLI and dashboard
       PolicyDocument:
         Version: "2012-10-17"
         Statement:
@@ -698,7 +685,6 @@ Resources:
       PolicyDocument:
         Version: "2012-10-17"
         Statement:
-          # The dashboard's buttons invoke Api with the viewer's credentials, so IAM denies them.
           - Sid: InvokeDashboardAndReadOnlyApi
             Effect: Allow
             Action: lambda:InvokeFunction
@@ -760,48 +746,122 @@ Resources:
               "Null": {"ec2:SourceInstanceARN": "false"}
 
   # These alarms monitor the arbiter itself. An alarm cannot name the affected cluster, so cluster problems
-  # are sent as events and emails instead. Each description states the problem, a command to run and the
+  # are sent as events and emails instead. Each description states the impact, a command to run and the
   # runbook section. The alarms have no OKActions, because CloudWatch also runs those when a new alarm
   # changes from INSUFFICIENT_DATA to OK.
-  ReconcilerAlarm:
+  ArbiterAlarm:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmDescription: !Sub
         - >-
-          The reconciler is not running or is not checking every cluster, so cluster problems may go
-          unreported. Check its log for the cause. Either EC2 or DynamoDB is not responding, or
-          ReconcilerMemory is too low for the number of clusters.
-          Run: aws logs tail ${ReconcilerLogs} --since 15m --region ${AWS::Region}
+          The arbiter is not working, so alerts about clusters may be missing. Running services keep their
+          IPs, and clusters that have the fallback still fail over. If a service fails in another cluster,
+          move its IP manually, as described in the runbook section "Arbiter unreachable". First check that
+          your services respond. Then check AWS Health for Lambda, DynamoDB, EventBridge and EC2.
+          Run: eip-arbiter list --stack ${AWS::StackName} --region ${AWS::Region}
           Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
-          Runbook: ${Runbook}reconcileralarm
+          Runbook: ${Runbook}arbiteralarm
         - &Runbook
           Runbook: !If [HasRunbookUrl, !Sub "${RunbookUrl}#", "EIP Arbiter's file docs/runbook.md, section "]
-      Namespace: !Sub EipArbiter/${AWS::StackName}
-      MetricName: Unchecked
-      Dimensions: &StackDimension [{Name: Stack, Value: !Ref AWS::StackName}]
-      Statistic: Maximum
-      Period: 60
-      ComparisonOperator: GreaterThanThreshold
+      Metrics:
+        # A healthy minute has one reconciler run and no failures, so its value is -1. A failure or a missing
+        # run raises the value to 0 or more. The runs must be counted, because + and - treat a missing value
+        # as 0, and TreatMissingData applies only if all metrics are missing. FILL is unsuitable, because it
+        # would also fill the minutes before the stack existed.
+        - Id: total
+          Label: Failures minus reconciler runs
+          Expression: unchecked + errors + urgentErrors + throttles + urgentThrottles + dropped + undelivered - runs
+        - Id: unchecked
+          ReturnData: false
+          MetricStat:
+            Period: 60
+            Stat: Maximum
+            Metric: &UncheckedMetric
+              Namespace: !Sub EipArbiter/${AWS::StackName}
+              MetricName: Unchecked
+              Dimensions: &StackDimension [{Name: Stack, Value: !Ref AWS::StackName}]
+        - Id: errors
+          ReturnData: false
+          MetricStat:
+            Period: 60
+            Stat: Sum
+            Metric:
+              Namespace: AWS/Lambda
+              MetricName: Errors
+              Dimensions: [{Name: FunctionName, Value: !Ref Arbitration}]
+        - Id: urgentErrors
+          ReturnData: false
+          MetricStat:
+            Period: 60
+            Stat: Sum
+            Metric:
+              Namespace: AWS/Lambda
+              MetricName: Errors
+              Dimensions: [{Name: FunctionName, Value: !Ref ArbitrationUrgent}]
+        - Id: throttles
+          ReturnData: false
+          MetricStat:
+            Period: 60
+            Stat: Sum
+            Metric:
+              Namespace: AWS/Lambda
+              MetricName: Throttles
+              Dimensions: [{Name: FunctionName, Value: !Ref Arbitration}]
+        - Id: urgentThrottles
+          ReturnData: false
+          MetricStat:
+            Period: 60
+            Stat: Sum
+            Metric:
+              Namespace: AWS/Lambda
+              MetricName: Throttles
+              Dimensions: [{Name: FunctionName, Value: !Ref ArbitrationUrgent}]
+        - Id: dropped
+          ReturnData: false
+          MetricStat:
+            Period: 60
+            Stat: Sum
+            Metric:
+              Namespace: AWS/Lambda
+              MetricName: AsyncEventsDropped
+              Dimensions: [{Name: FunctionName, Value: !Ref Arbitration}]
+        - Id: undelivered
+          ReturnData: false
+          MetricStat:
+            Period: 60
+            Stat: Sum
+            Metric:
+              Namespace: AWS/Events
+              MetricName: FailedInvocations
+              Dimensions:
+                - {Name: EventBusName, Value: !Ref Bus}
+                - {Name: RuleName, Value: !Select [2, !Split ["/", !GetAtt ArbitrationNodeReport.Arn]]}
+        - Id: runs
+          ReturnData: false
+          MetricStat: {Period: 60, Stat: SampleCount, Metric: *UncheckedMetric}
+      ComparisonOperator: GreaterThanOrEqualToThreshold
       Threshold: 0
+      # A brief failure is harmless, because each report and each run replaces the previous one. Three
+      # periods also allow the reconciler's metric to arrive two minutes later than Lambda's metrics.
       EvaluationPeriods: 3
-      # Missing data means that the reconciler is not running.
       TreatMissingData: breaching
       # The minutes before the stack existed would also count as missing. The warm-up ends as soon as there
-      # are three data points. If the reconciler never runs, the alarm fires when the warm-up expires.
+      # are three data points. If no function ever runs, the alarm fires when the warm-up expires.
       WarmUpConfiguration: {WarmUpPeriodDurationInMinutes: 15}
       AlarmActions: &Notify [!Ref AlertTopic]
 
-  EventsLostAlarm:
+  NotificationsAlarm:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmDescription: !Sub
         - >-
-          An event or email could not be sent, so you may have missed a problem or a move. Moves are not
-          affected. The log entry "Notification was not sent" contains the full event, and the cluster history
-          lists every move.
+          Notifications are being lost or delayed, so you may have missed an outage or a move. Failover does
+          not depend on them. Alerts and emails are retried every minute, but the event of a move is not.
+          First check the current status of your clusters. Then search the functions' logs for "Notification
+          was not sent".
           Run: eip-arbiter list --stack ${AWS::StackName} --region ${AWS::Region}
           Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
-          Runbook: ${Runbook}eventslostalarm
+          Runbook: ${Runbook}notificationsalarm
         - *Runbook
       Namespace: !Sub EipArbiter/${AWS::StackName}
       MetricName: EventsLost
@@ -816,233 +876,6 @@ Resources:
       TreatMissingData: notBreaching
       AlarmActions: *Notify
 
-  ArbitrationErrorsAlarm:
-    Type: AWS::CloudWatch::Alarm
-    Properties:
-      AlarmDescription: !Sub
-        - >-
-          The arbitration function is failing. Only clusters that have the fallback can fail over. Check
-          the latest ERROR log entries. A SettingsError names an invalid parameter, and a DynamoDB error means
-          that the table is throttled or unreachable. To find timeouts, which indicate a slow AWS API, search
-          for record.status = "timeout".
-          Run: aws logs tail ${ArbitrationLogs} --since 15m --region ${AWS::Region}
-          Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
-          Runbook: ${Runbook}arbitrationerrorsalarm
-        - *Runbook
-      Metrics:
-        - {Id: all, Label: Errors of both arbitration functions, Expression: reports + urgent}
-        - Id: reports
-          ReturnData: false
-          MetricStat:
-            Period: 60
-            Stat: Sum
-            Metric:
-              Namespace: AWS/Lambda
-              MetricName: Errors
-              Dimensions:
-                - {Name: FunctionName, Value: !Ref Arbitration}
-        - Id: urgent
-          ReturnData: false
-          MetricStat:
-            Period: 60
-            Stat: Sum
-            Metric:
-              Namespace: AWS/Lambda
-              MetricName: Errors
-              Dimensions:
-                - {Name: FunctionName, Value: !Ref ArbitrationUrgent}
-      ComparisonOperator: GreaterThanThreshold
-      Threshold: 0
-      EvaluationPeriods: 3
-      DatapointsToAlarm: 2
-      TreatMissingData: notBreaching
-      AlarmActions: *Notify
-
-  DeadLettersAlarm:
-    Type: AWS::CloudWatch::Alarm
-    Properties:
-      AlarmDescription: !Sub
-        - >-
-          An event was sent to the dead-letter queue because its function failed or could not be invoked. The
-          messages in the queue contain the event and the error. Fix the cause, then purge the queue. You do
-          not need to redrive node reports, because each report replaces the previous one.
-          Run: aws sqs receive-message --queue-url ${DeadLetters} --max-number-of-messages 10 --region ${AWS::Region}
-          Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
-          Runbook: ${Runbook}deadlettersalarm
-        - *Runbook
-      Namespace: AWS/SQS
-      # The alarm counts new messages instead of the queue's depth, so that old messages that were not purged
-      # cannot hide a new one.
-      MetricName: NumberOfMessagesSent
-      Dimensions: [{Name: QueueName, Value: !GetAtt DeadLetters.QueueName}]
-      Statistic: Sum
-      Period: 60
-      ComparisonOperator: GreaterThanThreshold
-      Threshold: 0
-      # This queue is normally inactive, and SQS can delay the metrics of an inactive queue by up to 15
-      # minutes.
-      EvaluationPeriods: 30
-      DatapointsToAlarm: 1
-      TreatMissingData: notBreaching
-      AlarmActions: *Notify
-
-  ThrottledAlarm:
-    Type: AWS::CloudWatch::Alarm
-    Properties:
-      AlarmDescription: !Sub
-        - >-
-          Lambda throttled some node reports, so failovers may be delayed. The account's concurrency quota or
-          the ReservedConcurrency limit has been reached. Use Lambda's account-level metrics to find the
-          function that is using the concurrency, and request a higher quota. New accounts have a quota of 10.
-          Run: aws lambda get-account-settings --region ${AWS::Region}
-          Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
-          Runbook: ${Runbook}throttledalarm
-        - *Runbook
-      Metrics:
-        - {Id: all, Label: Throttles of both arbitration functions, Expression: reports + urgent}
-        - Id: reports
-          ReturnData: false
-          MetricStat:
-            Period: 60
-            Stat: Sum
-            Metric:
-              Namespace: AWS/Lambda
-              MetricName: Throttles
-              Dimensions:
-                - {Name: FunctionName, Value: !Ref Arbitration}
-        - Id: urgent
-          ReturnData: false
-          MetricStat:
-            Period: 60
-            Stat: Sum
-            Metric:
-              Namespace: AWS/Lambda
-              MetricName: Throttles
-              Dimensions:
-                - {Name: FunctionName, Value: !Ref ArbitrationUrgent}
-      ComparisonOperator: GreaterThanThreshold
-      Threshold: 0
-      EvaluationPeriods: 3
-      DatapointsToAlarm: 2
-      TreatMissingData: notBreaching
-      AlarmActions: *Notify
-
-  EventsDroppedAlarm:
-    Type: AWS::CloudWatch::Alarm
-    Properties:
-      AlarmDescription: !Sub
-        - >-
-          A function failed to process an event, or an event was not delivered. A single function error
-          triggers this alarm, unlike ArbitrationErrorsAlarm, so first check the arbitration log for errors
-          and timeouts. If there are none, check the metrics. AsyncEventsDropped alone means that the event
-          expired; see ThrottledAlarm. Any other metric means that a role or policy was changed; redeploy the
-          stack.
-          Run: aws logs tail ${ArbitrationLogs} --since 15m --region ${AWS::Region}
-          Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
-          Runbook: ${Runbook}eventsdroppedalarm
-        - *Runbook
-      # The alarm sums the failures that only AWS can observe. Unlike the queue's metric, these metrics are
-      # not delayed after inactivity. AsyncEventsDropped also counts events whose last attempt failed.
-      # Arbitration has no retries, so each of its errors counts.
-      Metrics:
-        # These metrics usually have no data. The expression uses + because AWS documents that + treats
-        # missing data as 0, and does not document that for SUM.
-        - Id: all
-          Label: Dropped or undelivered events
-          Expression: dropped + droppedStates + undelivered + undeliveredStates + reports + states
-        - Id: dropped
-          ReturnData: false
-          MetricStat:
-            Period: 60
-            Stat: Sum
-            Metric:
-              Namespace: AWS/Lambda
-              MetricName: AsyncEventsDropped
-              Dimensions:
-                - {Name: FunctionName, Value: !Ref Arbitration}
-        - Id: droppedStates
-          ReturnData: false
-          MetricStat:
-            Period: 60
-            Stat: Sum
-            Metric:
-              Namespace: AWS/Lambda
-              MetricName: AsyncEventsDropped
-              Dimensions:
-                - {Name: FunctionName, Value: !Ref ArbitrationUrgent}
-        - Id: undelivered
-          ReturnData: false
-          MetricStat:
-            Period: 60
-            Stat: Sum
-            Metric:
-              Namespace: AWS/Lambda
-              MetricName: DestinationDeliveryFailures
-              Dimensions:
-                - {Name: FunctionName, Value: !Ref Arbitration}
-        - Id: undeliveredStates
-          ReturnData: false
-          MetricStat:
-            Period: 60
-            Stat: Sum
-            Metric:
-              Namespace: AWS/Lambda
-              MetricName: DestinationDeliveryFailures
-              Dimensions:
-                - {Name: FunctionName, Value: !Ref ArbitrationUrgent}
-        - Id: reports
-          ReturnData: false
-          MetricStat:
-            Period: 60
-            Stat: Sum
-            Metric:
-              Namespace: AWS/Events
-              MetricName: FailedInvocations
-              Dimensions:
-                - {Name: EventBusName, Value: !Ref Bus}
-                - {Name: RuleName, Value: !Select [2, !Split ["/", !GetAtt ArbitrationNodeReport.Arn]]}
-        - Id: states
-          ReturnData: false
-          MetricStat:
-            Period: 60
-            Stat: Sum
-            Metric:
-              Namespace: AWS/Events
-              MetricName: FailedInvocations
-              Dimensions:
-                - {Name: RuleName, Value: !Ref ArbitrationUrgentInstanceState}
-      ComparisonOperator: GreaterThanThreshold
-      Threshold: 0
-      EvaluationPeriods: 5
-      DatapointsToAlarm: 1
-      TreatMissingData: notBreaching
-      AlarmActions: *Notify
-
-  RejectedReportsAlarm:
-    Type: AWS::CloudWatch::Alarm
-    Properties:
-      AlarmDescription: !Sub
-        - >-
-          The arbiter has rejected node reports in each of the last five minutes. It is ignoring at least one
-          node, which can neither keep nor receive a floating IP. The WARNING entries in the arbitration log
-          give the node and the reason. The dashboard also shows the reasons.
-          Run: aws logs tail ${ArbitrationLogs} --since 15m --filter-pattern WARNING --region ${AWS::Region}
-          Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
-          Runbook: ${Runbook}rejectedreportsalarm
-        - *Runbook
-      Namespace: !Sub EipArbiter/${AWS::StackName}
-      MetricName: RejectedReports
-      Dimensions: *StackDimension
-      Statistic: Sum
-      Period: 60
-      ComparisonOperator: GreaterThanThreshold
-      Threshold: 0
-      # Five consecutive periods are required, because an occasional report that is delivered twice is
-      # rejected as stale and is harmless.
-      EvaluationPeriods: 5
-      TreatMissingData: notBreaching
-      AlarmActions: *Notify
-
   CloudWatchDashboard:
     Type: AWS::CloudWatch::Dashboard
     Properties:
@@ -1054,22 +887,27 @@ Resources:
             {"type": "custom", "x": 0, "y": 0, "width": 24, "height": 15, "properties": {
               "title": "Clusters", "endpoint": "${Dashboard.Arn}",
               "updateOn": {"refresh": true, "resize": false, "timeRange": false}}},
-            {"type": "metric", "x": 0, "y": 15, "width": 8, "height": 6, "properties": {
-              "title": "Clusters with problems", "region": "${AWS::Region}",
+            {"type": "metric", "x": 0, "y": 15, "width": 6, "height": 6, "properties": {
+              "title": "Outages (number of clusters)", "region": "${AWS::Region}",
               "view": "timeSeries", "stat": "Maximum", "period": 60, "yAxis": {"left": {"min": 0}},
               "metrics": [
                 ["EipArbiter/${AWS::StackName}", "Down", "Stack", "${AWS::StackName}", {"label": "DOWN"}],
                 ["EipArbiter/${AWS::StackName}", "AtRisk", "Stack", "${AWS::StackName}", {"label": "at risk"}],
                 ["EipArbiter/${AWS::StackName}", "Unchecked", "Stack", "${AWS::StackName}", {"label": "not checked"}]]}},
-            {"type": "metric", "x": 8, "y": 15, "width": 8, "height": 6, "properties": {
-              "title": "Moves, failed moves and split-brain detections", "region": "${AWS::Region}",
+            {"type": "metric", "x": 6, "y": 15, "width": 6, "height": 6, "properties": {
+              "title": "Moves", "region": "${AWS::Region}",
               "view": "timeSeries", "stat": "Sum", "period": 60, "metrics": [
                 [{"expression": "SEARCH('{\"EipArbiter/${AWS::StackName}\",Cluster} MetricName=\"Moves\"', 'Sum', 60)", "label": "moves"}],
                 [{"expression": "SEARCH('{\"EipArbiter/${AWS::StackName}\",Cluster} MetricName=\"MoveFailed\"', 'Sum', 60)", "label": "failed"}],
                 [{"expression": "SEARCH('{\"EipArbiter/${AWS::StackName}\",Cluster} MetricName=\"SplitBrain\"', 'Sum', 60)", "label": "split-brain"}]
               ]}},
-            {"type": "metric", "x": 16, "y": 15, "width": 8, "height": 6, "properties": {
-              "title": "Node reports: invocations, errors and rejections", "region": "${AWS::Region}",
+            {"type": "metric", "x": 12, "y": 15, "width": 6, "height": 6, "properties": {
+              "title": "Move time (ms)", "region": "${AWS::Region}",
+              "view": "timeSeries", "stat": "Maximum", "period": 60, "yAxis": {"left": {"min": 0}}, "metrics": [
+                [{"expression": "SEARCH('{\"EipArbiter/${AWS::StackName}\",Cluster} MetricName=\"MoveTime\"', 'Maximum', 60)", "label": "move time"}]
+              ]}},
+            {"type": "metric", "x": 18, "y": 15, "width": 6, "height": 6, "properties": {
+              "title": "Node reports", "region": "${AWS::Region}",
               "view": "timeSeries", "stat": "Sum", "period": 60, "metrics": [
                 ["AWS/Lambda", "Invocations", "FunctionName", "${Arbitration}", {"label": "via EventBridge"}],
                 ["AWS/Lambda", "Invocations", "FunctionName", "${ArbitrationUrgent}", {"label": "via function URL"}],

@@ -87,7 +87,7 @@ Resources:
     Properties:
       Description: Forwards EIP Arbiter events to Slack
       EventBusName: !Ref BusName
-      EventPattern: {source: [eip-arbiter], detail: {quiet: [{exists: false}]}}
+      EventPattern: {source: [eip-arbiter], detail-type: [Address Moved, Problem Opened, Problem Resolved]}
       Targets:
         - Id: Slack
           Arn: !Ref Events

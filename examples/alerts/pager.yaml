@@ -49,7 +49,8 @@ Conditions:
   HasPermissionsBoundary: !Not [!Equals [!Ref PermissionsBoundaryArn, ""]]
 
 Resources:
-  # dedup_key links the events that open, update and resolve an alert. Problems of severity info do not page.
+  # dedup_key links the events that open, update and resolve an alert. An update is another Problem Opened
+  # event with the same key, so it is added to the open alert and does not page again.
   Critical:
     Type: AWS::Events::Rule
     Properties:

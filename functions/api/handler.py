@@ -1,7 +1,7 @@
 """Entry point of the API function, which runs operators' commands such as `status` and `failover`.
 
-The `eip-arbiter` CLI and the dashboard's buttons invoke this function. `events/invoke/` has sample
-payloads. The read-only API function runs the same code, starting at `read_only_handler`.
+The `eip-arbiter` CLI invokes this function. `events/invoke/` has sample payloads. The read-only API
+function runs the same code, starting at `read_only_handler`.
 """
 
 from __future__ import annotations

@@ -14,26 +14,11 @@ import boto3
 from eip_arbiter.app import App
 from eip_arbiter.arbitration.handler import ArbitrationHandler
 from eip_arbiter.aws.codec import encode_state_response
-from eip_arbiter.decision.models import ClusterState
 from eip_arbiter.ports import LambdaContext
 
 app = App(os.environ, boto3.client)
 logger = app.telemetry.logger
-arbiter = app.create_arbiter()
-
-
-def check_outages(state: ClusterState, may_retry: bool) -> None:
-    """Send the cluster's DOWN alerts and their resolutions."""
-    # These modules are imported after the first report, so that they do not delay its move.
-    from eip_arbiter.aws.fleet_store import DynamoDbFleetStore  # noqa: PLC0415
-    from eip_arbiter.reconciler.delivery import AlertSender  # noqa: PLC0415
-
-    fleet_store = DynamoDbFleetStore(app.dynamodb, app.settings.table_name)
-    sender = AlertSender(arbiter, fleet_store)
-    sender.check_outages(state, app.settings.cli_options, may_retry=may_retry)
-
-
-handler = ArbitrationHandler(arbiter, encode_state_response, check_outages)
+handler = ArbitrationHandler(app.create_arbiter(), encode_state_response)
 
 
 @logger.inject_lambda_context(clear_state=True)

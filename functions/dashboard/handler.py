@@ -21,14 +21,10 @@ dashboard = Dashboard(
     reader=DynamoDbFleetStore(app.dynamodb, app.settings.table_name),
     checker=HealthChecker(app.settings.policy, now_ms, app.settings.cli_options),
     telemetry=app.telemetry,
-    api_arn=os.environ["API_FUNCTION_ARN"],
 )
 
 
 @logger.inject_lambda_context(clear_state=True)
 def lambda_handler(event: Any, context: LambdaContext) -> str:
-    """Return the widget's HTML.
-
-    This function only reads. Buttons that change a cluster invoke the API function instead.
-    """
+    """Return the widget's HTML. This function only reads."""
     return dashboard.render(event if isinstance(event, dict) else {}, context.invoked_function_arn)

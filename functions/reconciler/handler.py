@@ -12,9 +12,10 @@ from typing import Any
 
 import boto3
 from eip_arbiter.app import App
-from eip_arbiter.aws.clients import EC2_RECONCILER_CONFIG
+from eip_arbiter.aws.clients import EC2_RECONCILER_CONFIG, EVENTS_CONFIG
 from eip_arbiter.aws.ec2 import build_ec2
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
+from eip_arbiter.aws.mailer import SnsMailer
 from eip_arbiter.ports import LambdaContext
 from eip_arbiter.reconciler.loop import Reconciler
 
@@ -22,12 +23,13 @@ app = App(os.environ, boto3.client)
 logger = app.telemetry.logger
 ec2 = boto3.client("ec2", config=EC2_RECONCILER_CONFIG)
 reconciler = Reconciler(
-    arbiter=app.create_arbiter(is_reconciler=True),
+    arbiter=app.create_arbiter(),
     ec2=build_ec2(app.settings, ec2, config=EC2_RECONCILER_CONFIG),
     fleet_store=DynamoDbFleetStore(app.dynamodb, app.settings.table_name),
     gauges=app.telemetry.gauges,
     cli_options=app.settings.cli_options,
     sleep=time.sleep,
+    mailer=SnsMailer(boto3.client("sns", config=EVENTS_CONFIG), app.settings, app.telemetry),
 )
 
 

@@ -12,15 +12,16 @@ import time
 from dataclasses import replace
 
 from tests.cluster.harness.cluster import Cluster
-from tests.cluster.harness.scenario import ONE_FENCED_MOVE, ONE_MOVE, KnownDefect, scenario
+from tests.cluster.harness.scenario import ONE_FENCED_MOVE, ONE_MOVE, scenario
 from tests.cluster.harness.services.web import SlowService
 from tools.lab.limits import Limit
-from tools.lab.mailbox import Email, Mailbox
+from tools.lab.mailbox import Mailbox
 
 MARGIN_SECONDS = 10
 # Each agent reports at least once in this time, so a wrong resolution would be sent.
 REPORT_SECONDS = Limit.HEARTBEAT.seconds + MARGIN_SECONDS
-CRASH_LOOP_SECONDS = 140
+CRASH_LOOP_SECONDS = 150
+CRASH_LOOP_MONITOR_SECONDS = 30
 
 
 def observe_with_reconciler(cluster: Cluster, seconds: float) -> list[str]:
@@ -28,13 +29,14 @@ def observe_with_reconciler(cluster: Cluster, seconds: float) -> list[str]:
     deadline, states = time.monotonic() + seconds, []
     while time.monotonic() < deadline:
         cluster.observe(Limit.HEARTBEAT.seconds)
-        cluster.wait(lambda: not cluster.aws.invoke("Reconciler", {}).error, "the reconciler runs")
+        cluster.run_reconciler()
         states.append(cluster.read_status()["state"])
     return states
 
 
 def expect_no_down_status(cluster: Cluster) -> None:
-    assert "down" not in observe_with_reconciler(cluster, REPORT_SECONDS + Limit.DOWN_ALERT.seconds)
+    seconds = REPORT_SECONDS + Limit.STATUS_IN_OUTAGE.seconds
+    assert "down" not in observe_with_reconciler(cluster, seconds)
 
 
 def wait_for_down_email(cluster: Cluster, mailbox: Mailbox) -> None:
@@ -48,7 +50,8 @@ def power_off_without_takeover(cluster: Cluster) -> None:
     mailbox = Mailbox(cluster.aws)
     cluster.set_standby_mode(cluster.standby, "on")
     cluster.power_off(cluster.active)
-    wait_for_down_email(cluster, mailbox)
+    while not any(email.subject.startswith("DOWN") for email in mailbox.receive()):
+        observe_with_reconciler(cluster, 1)
 
 
 def start_pacemaker(cluster: Cluster) -> None:
@@ -57,27 +60,23 @@ def start_pacemaker(cluster: Cluster) -> None:
     cluster.rejoin()
 
 
-def follow_advice(cluster: Cluster, email: Email) -> None:
-    """Run the command in an email, as an operator would. No command may do harm."""
-    command = email.commands[0]
-    cluster.log(f"Email: {email.subject}")
-    program, *arguments = shlex.split(command)
-    assert "--force" not in arguments
-    if program == "eip-arbiter":
-        assert cluster.run_cli(*arguments, *(["--yes"] * (arguments[0] == "failover"))).stdout
-    elif arguments[:2] == ["ec2", "start-instances"]:
-        ids = [argument for argument in arguments if argument.startswith("i-")]
-        cluster.aws.client("ec2").start_instances(InstanceIds=ids)
-    else:
-        cluster.run(command, str(email.node))
+def follow_alerts(cluster: Cluster, mailbox: Mailbox) -> str:
+    """Run the reconciler, and then each alert's command as an operator would. Return the emails."""
+    observe_with_reconciler(cluster, 1)
+    emails = mailbox.receive()
+    for command in (command for email in emails for command in email.commands):
+        program, action, *arguments = shlex.split(command)
+        assert program == "eip-arbiter"
+        if action != "silence":
+            assert cluster.run_cli(action, *arguments).stdout
+    return "".join(email.text for email in emails)
 
 
-def follow_alerts(cluster: Cluster, mailbox: Mailbox, seconds: float) -> None:
-    deadline = time.monotonic() + seconds
-    while time.monotonic() < deadline:
-        cluster.observe(1)
-        for email in mailbox.receive():
-            follow_advice(cluster, email)
+def follow_alerts_until_takeover(cluster: Cluster, mailbox: Mailbox) -> str:
+    text = ""
+    while cluster.client.get_serving_node() != cluster.standby:
+        text += follow_alerts(cluster, mailbox)
+    return text
 
 
 # Outages
@@ -109,14 +108,14 @@ def test_down_stays_open_if_nodes_boot_without_pacemaker(cluster: Cluster) -> No
 
 @scenario("overlay", downtime_seconds=180, down_alerts=1, **ONE_MOVE)
 def test_down_opens_if_stop_hangs(cluster: Cluster) -> None:
-    seconds = Limit.DOWN_ALERT_IN_RECOVERY.seconds + MARGIN_SECONDS
+    seconds = Limit.DOWN_ALERT.seconds + MARGIN_SECONDS
     cluster.get_service(SlowService).set_delay(cluster.active, "stop", seconds)
     # This adds no ban, which alone would keep the status from being ok.
     cluster.run(f"crm_resource --move --resource app --node {cluster.standby}")
     cluster.wait_until_served(cluster.standby)
 
 
-@scenario("overlay", downtime_seconds=200, down_alerts=1, **ONE_MOVE)
+@scenario("overlay", downtime_seconds=260, down_alerts=1, **ONE_MOVE)
 def test_down_opens_if_switchover_hangs(cluster: Cluster) -> None:
     seconds = Limit.SWITCHOVER_WITHOUT_DOWN.seconds + Limit.DOWN_ALERT.seconds
     cluster.get_service(SlowService).set_delay(cluster.active, "stop", seconds)
@@ -142,39 +141,29 @@ def test_down_closes_if_service_is_disabled(cluster: Cluster) -> None:
         cluster.set_standby_mode(cluster.standby, "off")
 
 
-@scenario(
-    "web",
-    known_defect=KnownDefect("A crash loop with a slow monitor shows as ok", "down_alerts"),
-    downtime_seconds=200,
-    restarts=7,
-    down_alerts=1,
-)
+@scenario("web", downtime_seconds=200, restarts=7, down_alerts=1)
 def test_down_opens_during_crash_loop_with_slow_monitor(cluster: Cluster) -> None:
     """The service dies right after the first monitor operation that follows each start."""
 
     def count_monitors() -> int:
         return cluster.pacemaker.count_operations("monitor", "nginx")
 
-    cluster.run("pcs resource update nginx op monitor interval=30s timeout=30s")
+    monitor = (
+        f"op monitor interval={CRASH_LOOP_MONITOR_SECONDS}s timeout={CRASH_LOOP_MONITOR_SECONDS}s"
+    )
+    cluster.run(f"pcs resource update nginx {monitor}")
     deadline, crashes = time.monotonic() + CRASH_LOOP_SECONDS, 0
     while time.monotonic() < deadline:
         if count_monitors() > crashes:
             crashes = count_monitors()
             cluster.service.crash(cluster.active)
         cluster.observe(0.5)
+        assert crashes < 2 or cluster.read_status().get("state") != "ok"
+    cluster.wait_until_served()
+    observe_with_reconciler(cluster, 2 * CRASH_LOOP_MONITOR_SECONDS + MARGIN_SECONDS)
 
 
 # An operator who runs every suggested command while Pacemaker fences a node
-
-
-@scenario("postgres", downtime_seconds=100, down_alerts=1, **ONE_FENCED_MOVE)
-def test_advice_is_harmless_during_fencing(cluster: Cluster) -> None:
-    mailbox = Mailbox(cluster.aws)
-    cluster.power_off(cluster.active)
-    while cluster.active not in cluster.machines.powered_nodes:  # An alert advises starting it.
-        follow_alerts(cluster, mailbox, seconds=1)
-    follow_alerts(cluster, mailbox, REPORT_SECONDS)
-    assert len(cluster.measure_gaps()) == 1
 
 
 @scenario("postgres", downtime_seconds=190, down_alerts=1, **ONE_FENCED_MOVE)
@@ -182,8 +171,7 @@ def test_advice_is_harmless_during_slow_fencing(cluster: Cluster) -> None:
     mailbox = Mailbox(cluster.aws)
     cluster.aws.latencies = replace(cluster.aws.latencies, stopped_seconds=60)
     cluster.power_off(cluster.active)
-    while cluster.client.get_serving_node() != cluster.standby:
-        follow_alerts(cluster, mailbox, seconds=1)
+    assert f"fencing {cluster.active}" in follow_alerts_until_takeover(cluster, mailbox)
     assert len(cluster.measure_gaps()) == 1
 
 
@@ -197,12 +185,14 @@ def test_advice_is_harmless_while_fencing_is_denied(cluster: Cluster) -> None:
         "error", operation="StopInstances", code="UnauthorizedOperation", status=403
     )
     cluster.power_off(cluster.active)
-    follow_alerts(cluster, mailbox, seconds=90)
+    deadline = time.monotonic() + 90
+    while time.monotonic() < deadline:
+        follow_alerts(cluster, mailbox)
+    assert f"failed to fence {cluster.active}" in cluster.read_status()["message"]
     assert not cluster.list_service_nodes()
     assert f"failed to fence {cluster.active}" in cluster.run("eip-agent doctor || true")
     cluster.restore_aws()
-    while cluster.client.get_serving_node() != cluster.standby:
-        follow_alerts(cluster, mailbox, seconds=1)
+    follow_alerts_until_takeover(cluster, mailbox)
 
 
 # Situations without an outage

@@ -28,9 +28,9 @@ def expect_adoption(cluster: Cluster, node: str) -> None:
         cluster.observe(5)
         returned_at = time.monotonic()
         cluster.restore_aws()
-        cluster.aws.invoke("Reconciler", {})  # At this moment, its reports are the most outdated.
+        cluster.run_reconciler()  # At this moment, its reports are the most outdated.
         cluster.observe()
-        cluster.aws.invoke("Reconciler", {})
+        cluster.run_reconciler()
     assert {address["active_node"] for address in cluster.read_status()["addresses"]} == {node}
     assert not [
         move for ip in cluster.world.resources for move in cluster.world.moves(ip, returned_at)

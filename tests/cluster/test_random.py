@@ -42,6 +42,7 @@ def inject(cluster: Cluster, fault: Fault) -> None:
 
 @pytest.mark.parametrize(("case", "plan"), list(map(build_parameter, SEEDS)))
 def test_cluster_recovers_from_random_faults(cluster: Cluster, plan: Plan) -> None:
+    cluster.run_reconciler()  # The reconciler finds a new cluster by its tags, which needs EC2.
     with ThreadPoolExecutor(len(plan.faults)) as pool:
         for injection in [pool.submit(inject, cluster, fault) for fault in plan.faults]:
             injection.result()

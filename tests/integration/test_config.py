@@ -66,12 +66,3 @@ def test_invalid_setting_is_reported_with_its_value(deployed_env: Mapping[str, s
     assert get_settings_errors({**deployed_env, "ROUTES": "yes"}) == [
         "ROUTES is 'yes', not true or false"
     ]
-
-
-def test_dashboard_fails_to_start_without_api_function_arn(
-    invoke_with_environment: Any, deployed_env: Mapping[str, str]
-) -> None:
-    assert (
-        "API_FUNCTION_ARN"
-        in invoke_with_environment("Dashboard", deployed_env).error["errorMessage"]
-    )

@@ -52,26 +52,23 @@ def test_planned_failover_costs_two_state_writes_one_ec2_call_one_history_write_
     assert cluster.world.holder() == "n2"
     reports = 3
     assert count_operations(cluster, since) == {
-        "UpdateItem": reports + 2 + 2,  # The email takes and releases a slot of the rate limit.
+        "UpdateItem": reports + 2,
         "AssociateAddress": 1,
         "PutItem": 1,
         "PutEvents": 1,
-        "Publish": 1,
     }
     assert is_notified_after_move(cluster, since)
 
 
 def is_notified_after_move(cluster: Cluster, since: float) -> bool:
-    """Return True if the notifications were sent after all calls that the move depends on."""
+    """Return True if the event was sent after all calls that the move depends on."""
     operation_names = [call.operation for call in cluster.calls(since)]
     move = operation_names.index("AssociateAddress")
-    return operation_names[move : move + 6] == [
+    return operation_names[move : move + 4] == [
         "AssociateAddress",
         "PutItem",
         "UpdateItem",
         "PutEvents",
-        "UpdateItem",
-        "Publish",
     ]
 
 

@@ -126,7 +126,7 @@ def test_list_and_dashboard_show_the_error_next_to_the_other_clusters(
     assert error in first["problems"][0]["details"]
     assert error in dashboard.render({"cluster": refused.id}, "arn")
     overview = dashboard.render({"cluster": ""}, "arn")
-    assert f"The state of {refused.id} cannot be read" in overview
+    assert f"{refused.id} is at risk: its state cannot be read" in overview
     assert healthy.id in overview
 
 
@@ -156,7 +156,7 @@ def test_reconciler_skips_an_item_with_another_version_and_checks_the_other_clus
     assert [item for item in refused.table().values() if refused.owns(item)] == before
     assert refused.world.holder() == "n1"
     assert gauges["Unchecked"] == 1
-    assert store.read_last_check(local_reconciler.cluster.id).revision > 0
+    assert store.read_last_check(local_reconciler.cluster.id).assignments
 
     item = {**refused.item(), SCHEMA: to_attribute(SCHEMA_VERSION)}
     local.dynamodb.put_item(TableName=refused.table_name, Item=item)

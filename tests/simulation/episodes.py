@@ -240,9 +240,7 @@ class _EpisodeRun:
             seconds = (Limit.ROUTE_REPAIR if has_routes else Limit.DRIFT_REPAIR).seconds
             self._require(Check.TAKEOVER_IN_TIME, outcome.delay_seconds <= seconds, details)
         elif effect is Effect.OUTAGE:
-            is_visible = fault.kind != "power_loss_everywhere"
-            seconds = (Limit.DOWN_ALERT if is_visible else Limit.UNCONFIRMED_DOWN_ALERT).seconds
-            is_alerted = outcome.alerted_after_seconds <= seconds + Limit.HEARTBEAT.seconds
+            is_alerted = outcome.alerted_after_seconds <= Limit.DOWN_ALERT.seconds
             self._require(Check.DOWN_ALERT_IN_TIME, is_alerted, details)
         elif effect is not Effect.PLANNED_OUTAGE:
             is_in_time = outcome.serving_at_end and outcome.delay_seconds <= Limit.TAKEOVER.seconds

@@ -10,12 +10,13 @@ from dataclasses import dataclass, field
 
 from tests.simulation.faults import KINDS, Effect, Fault
 from tests.simulation.model.pacemaker import Fencing, Options
+from tools.lab.limits import Limit
 
 Episode = tuple[Fault, ...]
 
 SINGLE_FAULT_SECONDS = (45.0, 80.0)
 """A single fault outlasts the slowest takeover, so that its end cannot hide a missing takeover."""
-OUTAGE_SECONDS = 110.0
+OUTAGE_SECONDS = Limit.DOWN_ALERT.seconds + 20.0
 """A single fault that leaves the service down outlasts the limit for DOWN."""
 LONG_OUTAGE_SECONDS = (130.0, 160.0)
 """A long outage of the arbiter outlasts the two minutes for which the fallback waits for a peer."""

@@ -330,7 +330,8 @@ class SafetyObserver:
             old_service is not None
             and old_service.interrupted_for_ms >= Limit.SERVICE_RESTART.seconds * 1000
             and new_service is not None
-            and new_service.get_instance(target.name, old.resource).state == "running"
+            and new_service.get_instance(target.name, old.resource).state
+            in ("running", "restarted")
         )
         return has_sole_quorum or is_holder_fenced or has_rest_of_group or has_ip or serves_alone
 
@@ -420,6 +421,6 @@ class SafetyObserver:
             is_new = age < Limit.HEARTBEAT.seconds
             if is_new and not detail.get("is_unconfirmed") and self._is_arbiter_informed():
                 node = self._world.find_serving_node()
-                is_lasting = self._served_seconds > Limit.DOWN_RESOLUTION.seconds
+                is_lasting = self._served_seconds > Limit.ALERT_DELAY.seconds
                 is_false = node and is_lasting and self._is_healthy(node)
                 self._require(Check.NO_FALSE_DOWN, not is_false, detail["message"])

@@ -8,8 +8,9 @@ from tests.simulation.checks import Check
 from tests.simulation.episodes import run_scenario
 from tests.simulation.faults import Fault
 from tests.simulation.model.pacemaker import Options
-from tests.simulation.plans import Plan
+from tests.simulation.plans import OUTAGE_SECONDS, Plan
 from tests.simulation.world import open_world
+from tools.lab.limits import Limit
 
 GROUP = Plan(options=Options(("eip", "vip", "web")), ips={"eip": "elastic", "vip": "overlay"})
 
@@ -57,6 +58,12 @@ def test_unfinished_move_does_not_resume_to_a_node_that_has_died() -> None:
 def test_clones_get_no_ip_even_if_all_members_are_down() -> None:
     faults = Fault("clone", 0, 50, amount=1.0), Fault("power_loss_everywhere", 10, 40)
     assert "R070" not in run_scenario(Plan(), *faults).grants
+
+
+@pytest.mark.parametrize("kind", ["ban_everywhere", "power_loss_everywhere"])
+def test_lasting_outage_opens_down_in_time(kind: str) -> None:
+    outcome = run_scenario(Plan(), Fault(kind, 0, OUTAGE_SECONDS))
+    assert outcome.alerted_after_seconds <= Limit.DOWN_ALERT.seconds < outcome.downtime_seconds
 
 
 def test_replacement_node_takes_over() -> None:

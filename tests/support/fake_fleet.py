@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -10,7 +9,7 @@ from typing import Any
 from eip_arbiter.dashboard.pages import Dashboard
 from eip_arbiter.decision.models import FailoverRequest, HistoryEntry, HistoryFacts, Node
 from eip_arbiter.health.checker import ClusterRecord, HealthChecker
-from eip_arbiter.health.models import CheckResult, Timeline
+from eip_arbiter.health.models import CheckResult
 from eip_contract.service import ServiceInstance, ServiceStatus
 
 from tests.support.builders import (
@@ -70,7 +69,6 @@ def build_dashboard(clusters: FakeFleet) -> Dashboard:
         reader=clusters,
         checker=HealthChecker(POLICY, lambda: NOW, "--stack eip-arbiter --region eu-central-1"),
         telemetry=FakeTelemetry(),
-        api_arn=f"{ARN}-Api",
     )
 
 
@@ -97,8 +95,7 @@ def build_cluster(
         ),
         at=address(**address_fields),
     )
-    last_check = CheckResult(timeline=Timeline().record("ok", NOW - 3 * DAY_MS))
-    return ClusterRecord(name, replace(state, cluster_id=name, **changes), last_check)
+    return ClusterRecord(name, replace(state, cluster_id=name, **changes))
 
 
 def _with_zone_and_version(node: Node) -> Node:
@@ -168,33 +165,13 @@ def build_fleet(*reads: ClusterRecord, **more: Any) -> FakeFleet:
     return FakeFleet({read.cluster_id: read for read in reads}, **more)
 
 
-def format_evidence(*nodes: Node) -> str:
-    """Return the nodes' reports in the format in which a history entry stores them."""
-    return json.dumps(
-        {
-            n.instance_id: {
-                "node": n.name,
-                "received_at_ms": n.report.received_at_ms,
-                "late_ms": 0,
-                "resources": {r: s.state for r, s in n.report.resources.items()},
-            }
-            for n in nodes
-            if n.report
-        }
-    )
-
-
 def build_fleet_after_failover() -> FakeFleet:
     """Build one cluster that failed over half an hour ago, when its active node lost power."""
     at_ms = NOW - 31 * MINUTE_MS
-    reports = format_evidence(
-        holding(1, ago_ms=NOW - at_ms + 3_940),
-        standing_by(2, ago_ms=NOW - at_ms + 40, state="starting"),
-    )
     facts = HistoryFacts(node="n2", previous_node="n1", reason="n1 stopped reporting (3.1 s)")
     text = f"n2 gets 203.0.113.10 (eip): {facts.reason}"
     entries = (
-        HistoryEntry("web", 41, "eip", 8, at_ms, "grant", text, reports, "R070", facts),
+        HistoryEntry("web", 41, "eip", 8, at_ms, "grant", text, "", "R070", facts),
         HistoryEntry(
             "web", 38, "*", 0, at_ms - 5 * DAY_MS, "update",
             "web is no longer silenced (by alice)", "", "silence",
@@ -216,11 +193,5 @@ def build_fleet_after_failover() -> FakeFleet:
         "changed_at_ms": at_ms + 31,
         "ip": "203.0.113.10",
     }
-    timeline = Timeline()
-    for state, minutes_ago in (
-        ("ok", 1_260), ("down", 715), ("ok", 714), ("at_risk", 420), ("ok", 350),
-        ("moved", 31), ("ok", 29),
-    ):  # fmt: skip
-        timeline = timeline.record(state, NOW - minutes_ago * MINUTE_MS)
-    record = replace(build_cluster("web", *nodes, at=at), last_check=CheckResult(timeline=timeline))
+    record = build_cluster("web", *nodes, at=at)
     return build_fleet(record, lines={"web": entries})

@@ -36,7 +36,7 @@ class FakeTelemetry:
 
     def info(self, message: str, **fields: Any) -> None:
         kind = "kept" if message in NO_CHANGE_MESSAGES else "decided"
-        self.records.append((kind, fields["rule"], format_log_line(message, fields)))
+        self.records.append((kind, fields.get("rule", ""), format_log_line(message, fields)))
 
     def warning(self, message: str, **fields: Any) -> None:
         self.records.append(("refused", "", format_log_line(message, fields)))

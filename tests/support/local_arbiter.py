@@ -1,7 +1,8 @@
 """Runs the production arbiter in this process, with a controlled clock and injected crashes.
 
 The arbiter uses the production adapters and client settings, and the environment variables from the
-template. Only the DynamoDB timeouts are longer. This module makes no decisions.
+template. Only the timeouts for DynamoDB and for notifications are longer. This module makes no
+decisions.
 """
 
 from __future__ import annotations
@@ -16,7 +17,6 @@ from typing import Any, Self
 
 import boto3
 from botocore.config import Config
-from eip_arbiter import app
 from eip_arbiter.api.handler import dispatch
 from eip_arbiter.api.requests import Dependencies
 from eip_arbiter.app import build_arbiter
@@ -25,8 +25,8 @@ from eip_arbiter.arbitration.ratelimit import DescribeBackoff
 from eip_arbiter.aws.clients import DYNAMODB_CONFIG, EC2_CONFIG, EVENTS_CONFIG
 from eip_arbiter.aws.codec import RECEIVED_AT
 from eip_arbiter.aws.ec2 import build_ec2
-from eip_arbiter.aws.email_limiter import EmailLimiter, EmailStore
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
+from eip_arbiter.aws.mailer import SnsMailer
 from eip_arbiter.aws.notifier import AwsNotifier
 from eip_arbiter.config import read_settings
 from eip_contract.report import NodeReport
@@ -211,17 +211,16 @@ class LocalArbiter:
         return dispatch(replace(dependencies, **overrides), payload, context)
 
     def build_notifier(self, aws: AwsEmulator, **changes: Any) -> AwsNotifier:
-        """Build the production notifier with clients for the AWS emulator."""
+        """Build the production notifier with a client for the AWS emulator."""
         settings = replace(self.settings, **changes)
-        # The slots use the real clock, because the deployed functions share them.
-        limiter = EmailLimiter(
-            EmailStore(self.dynamodb, settings.table_name), app.now_ms, self.telemetry
-        )
-        notifier = AwsNotifier(
-            client(aws, "events", EVENTS_CONFIG), settings, self.telemetry, limiter
-        )
-        notifier.sns = client(aws, "sns", EVENTS_CONFIG)
-        return notifier
+        events = client(aws, "events", EVENTS_CONFIG.merge(LONG_TIMEOUTS))
+        return AwsNotifier(events, settings, self.telemetry)
+
+    def build_mailer(self, aws: AwsEmulator, **changes: Any) -> SnsMailer:
+        """Build the production mailer, with the settings of the reconciler function."""
+        settings = read_settings(aws.functions.get("Reconciler").spec.environment)
+        sns = client(aws, "sns", EVENTS_CONFIG.merge(LONG_TIMEOUTS))
+        return SnsMailer(sns, replace(settings, **changes), self.telemetry)
 
     def request_failover(self, cluster: Cluster, target: str = "n2", **more: Any) -> dict[str, Any]:
         """Submit a failover request, whose ID is `ops-1` by default."""

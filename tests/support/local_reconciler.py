@@ -6,15 +6,17 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from eip_arbiter.arbitration.notifications import EVENT, HEARTBEAT, Notification
+from eip_arbiter.arbitration.notifications import HEARTBEAT, Notification
 from eip_arbiter.aws.ec2 import Ec2, Providers
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
-from eip_arbiter.health.checker import FleetReader
+from eip_arbiter.health.checker import ClusterHealth, FleetReader, HealthChecker
 from eip_arbiter.health.models import CheckResult
 from eip_arbiter.ports import TagScan
 from eip_arbiter.reconciler.loop import Reconciler
+from eip_contract.report import NodeReport
 
 from tests.support.cluster_driver import Cluster
+from tests.support.fake_notifier import RecordingMailer
 from tests.support.lambda_context import FakeLambdaContext
 from tests.support.local_arbiter import LocalArbiter
 
@@ -35,9 +37,8 @@ class RecordingNotifier:
     def flush(self) -> bool:
         return True
 
-    def send(self, notification: Notification, channel: str) -> bool:
-        if channel == EVENT:
-            self.enqueue(notification)
+    def send(self, notification: Notification) -> bool:
+        self.enqueue(notification)
         return True
 
     @property
@@ -60,9 +61,10 @@ class SingleClusterEc2(Ec2):
 
 
 class IsolatedFleetStore(DynamoDbFleetStore):
-    """A fleet store that starts with no clusters, because other tests share the table."""
+    """A fleet store with its own cluster IDs and runs, because other tests share the table."""
 
     kept: frozenset[str] = frozenset()
+    excluded_until_ms = 0
 
     def list_cluster_ids(self) -> frozenset[str]:
         return self.kept
@@ -70,9 +72,14 @@ class IsolatedFleetStore(DynamoDbFleetStore):
     def save_cluster_ids(self, cluster_ids: frozenset[str]) -> None:
         self.kept = cluster_ids
 
-    def record_run(self, at_ms: int) -> int:  # noqa: ARG002
-        """Report no gap, because tests skip hours between runs without simulating an outage."""
-        return 0
+    def begin_run(self, at_ms: int, until_ms: int) -> bool:
+        if at_ms < self.excluded_until_ms:
+            return False
+        self.excluded_until_ms = until_ms
+        return True
+
+    def end_run(self, at_ms: int) -> None:  # noqa: ARG002
+        self.excluded_until_ms = 0
 
 
 class LocalReconciler:
@@ -81,12 +88,14 @@ class LocalReconciler:
     Attributes:
         reconciler: The reconciler.
         notifier: The notifier that records the notifications.
+        mailer: The mailer that records the emails.
         gauges: The gauges that each run published.
     """
 
     def __init__(self, local: LocalArbiter, cluster: Cluster) -> None:
         self.local, self.cluster = local, cluster
         self.notifier = RecordingNotifier()
+        self.mailer = RecordingMailer()
         self.gauges: list[Mapping[str, float]] = []
         local.arbiter = replace(local.arbiter, notifier=self.notifier)
         self.reconciler = Reconciler(
@@ -95,13 +104,32 @@ class LocalReconciler:
             fleet_store=IsolatedFleetStore(local.dynamodb, cluster.table_name),
             gauges=self.gauges.append,
             sleep=local.wait,
+            mailer=self.mailer,
         )
+
+    def send_to_aws(self, **changes: Any) -> None:
+        """Use the production notifier and mailer from now on. `changes` override their settings."""
+        local, aws = self.local, self.cluster.aws
+        local.arbiter = replace(local.arbiter, notifier=local.build_notifier(aws, **changes))
+        mailer = local.build_mailer(aws, **changes)
+        self.reconciler = replace(self.reconciler, arbiter=local.arbiter, mailer=mailer)
 
     def run_once(self, after_seconds: float = 60) -> dict[str, int]:
         """Advance the clock, run the reconciler once, and return its result."""
         self.local.wait(after_seconds)
         context = FakeLambdaContext(self.local.timeouts_ms["Reconciler"])
         return self.reconciler({}, context)
+
+    def run_after_reports(self, *reports: NodeReport, seconds: float = 60) -> dict[str, int]:
+        """Run the reconciler after some nodes have reported without a gap for a number of seconds.
+
+        `reports` are the last reports of that period. Other nodes have been silent.
+        """
+        self.local.wait(seconds)
+        for report in reports:
+            self.local.wait_while_reporting(self.cluster, report.instance_id, 0)
+            self.local.deliver(report, 0)
+        return self.run_once(0)
 
     def send_heartbeats(self, **of_n2: Any) -> None:
         """Deliver a steady-state report from both nodes, as happens between two runs."""
@@ -114,10 +142,15 @@ class LocalReconciler:
         return self.reconciler.fleet_store.read_last_check(self.cluster.id)
 
     @property
+    def health(self) -> ClusterHealth:
+        """The cluster's current health, given the stored result of the last check."""
+        checker = HealthChecker(self.local.arbiter.policy, lambda: self.local.now_ms)
+        return checker.check_cluster(self.cluster.snapshot, self.last_check)
+
+    @property
     def problems(self) -> str:
-        """The details of all problems that the last check found."""
-        alerts = self.last_check.alerts.values()
-        return " ".join(each.problem.details for each in alerts if not each.cleared_at_ms)
+        """The details of all problems that the cluster has now."""
+        return " ".join(problem.details for problem in self.health.problems)
 
 
 def as_writable_store(store: FleetReader) -> DynamoDbFleetStore:

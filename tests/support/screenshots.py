@@ -95,7 +95,7 @@ def main() -> None:
         try:
             show(
                 browser,
-                build_fleet(*build_unhealthy_clusters(), *build_healthy_clusters(295)),
+                build_fleet(*build_unhealthy_clusters(), *build_healthy_clusters(3)),
                 folder,
                 size=(DEMO_WIDTH, 800),
             )

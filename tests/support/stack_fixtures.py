@@ -131,7 +131,6 @@ def dashboard(aws: AwsEmulator, local: LocalArbiter) -> Dashboard:
         reader=DynamoDbFleetStore(local.dynamodb, environment["TABLE_NAME"]),
         checker=HealthChecker(local.arbiter.policy, lambda: local.now_ms),
         telemetry=local.telemetry,
-        api_arn=environment["API_FUNCTION_ARN"],
     )
 
 

@@ -183,7 +183,7 @@ CHECKS: Mapping[str, Check] = {
         _SLOW_FOR_CLIENTS),
     "notification": Check(
         "Is the manual failover announced on the SNS topic?", "yes",
-        "No emails are sent about failovers. Find the error in the arbitration function's log."),
+        "No emails are sent about failovers. Find the error in the reconciler's log."),
     "switchover": Check(
         "Does moving the resource with Pacemaker work?", _GOOD_FAILOVER, _BAD_FAILOVER),
     "switchover_client": Check(

@@ -80,7 +80,7 @@ MEASUREMENT_STEPS = (
          failovers.measure_manual_failover,
          ["failover", "failover_client"], requires=["doctor"], minutes=2),
     Step("Wait for the notification about the failover", alerts.check_notification,
-         ["notification"], requires=["failover"]),
+         ["notification"], requires=["failover"], minutes=0.5),
     Step("Move the service back with Pacemaker, and measure the downtime",
          failovers.measure_switchover,
          ["switchover", "switchover_client"], requires=["doctor", "systems_manager"], minutes=2),

@@ -213,7 +213,7 @@ def _render_cold_start(function_ms: float, baseline_ms: float) -> str:
 
 
 def _render_scale(checks: list[dict[str, Any]], instance_parsing_ms: float) -> str:
-    operations = ("BatchGetItem", "GetItem", "PutItem", "AssociateAddress")
+    operations = ("BatchGetItem", "GetItem", "PutItem", "UpdateItem", "AssociateAddress")
     rows = []
     for check in checks:
         calls = [str(check["calls"].get(operation, 0)) for operation in operations]

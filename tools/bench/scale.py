@@ -17,14 +17,14 @@ from eip_arbiter.aws import codec
 from eip_arbiter.aws.dynamodb import DynamoDbStore
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore, encode_check_result
 from eip_arbiter.decision.models import ELASTIC_IP, Node
-from eip_arbiter.health.models import CheckResult, Timeline
+from eip_arbiter.health.models import Assignment, CheckResult
 from eip_arbiter.ports import Association, TaggedAddresses, TagScan
 from eip_arbiter.reconciler.loop import Reconciler
 from eip_contract.state import FINDINGS, to_attribute
 from moto import mock_aws
 
 from tests.support import builders
-from tests.support.fake_notifier import NullNotifier
+from tests.support.fake_notifier import NullNotifier, RecordingMailer
 from tests.support.fake_telemetry import FakeTelemetry
 
 TABLE = "state"
@@ -52,7 +52,7 @@ class FakeAws:
             codec.INSTANCE_EVENTS: {},
         }
         self._state = json.dumps({name: to_attribute(value) for name, value in item.items()})
-        last_check = CheckResult(timeline=Timeline().record("ok", builders.NOW))
+        last_check = CheckResult(assignments={"eip": Assignment(self._address.term, holder.name)})
         self._check = {FINDINGS: to_attribute(encode_check_result(last_check))}
 
     def _make_ids_unique(self, text: str, cluster: str) -> str:
@@ -81,6 +81,11 @@ class FakeAws:
     def put_item(self, **_request: Any) -> Any:
         """Count the call and discard the item."""
         self.calls["PutItem"] += 1
+        return {}
+
+    def update_item(self, **_request: Any) -> Any:
+        """Count the call and discard the changes."""
+        self.calls["UpdateItem"] += 1
         return {}
 
     def scan_tags(self) -> TagScan:
@@ -165,7 +170,12 @@ def measure_reconciler(clusters: int) -> dict[str, Any]:
         notifier=NullNotifier(),
     )
     reconciler = Reconciler(
-        arbiter, aws, DynamoDbFleetStore(aws, TABLE), lambda _: None, lambda _: None
+        arbiter,
+        aws,
+        DynamoDbFleetStore(aws, TABLE),
+        lambda _: None,
+        lambda _: None,
+        RecordingMailer(),
     )
     started_at = time.process_time()
     summary = reconciler.run()

@@ -52,12 +52,11 @@ class Limit(Enum):
     STEADY_STATE = 130, "the status is ok and all agents report slowly this soon after that"
 
     # Alerts.
-    DOWN_ALERT = 30, "DOWN is sent this soon after an outage becomes visible"
-    DOWN_ALERT_IN_RECOVERY = 120, "the limit for DOWN while Pacemaker runs an operation"
-    UNCONFIRMED_DOWN_ALERT = 90, "the limit for DOWN if no node reports Pacemaker's state"
+    DOWN_ALERT = 90, "DOWN is sent this soon after an outage becomes visible"
+    ALERT_DELAY = 30, "an alert can arrive this long after its cause has ended"
     SWITCHOVER_WITHOUT_DOWN = 120, "how long a switchover may hang before it counts as DOWN"
     STATUS_IN_OUTAGE = 30, "how long the status may remain ok during an outage"
-    DOWN_RESOLUTION = 30, "DOWN resolves this soon after the service returns"
+    DOWN_RESOLUTION = 90, "DOWN resolves this soon after the service is known to run"
 
 
 CALLS_PER_MINUTE = {

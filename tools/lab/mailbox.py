@@ -27,10 +27,9 @@ class Email:
         return re.findall(r":\n(.+)", self.text)
 
     @property
-    def node(self) -> str | None:
-        """The node on which to run the first command, or None for the operator's workstation."""
-        match = re.search(r" as root on (\S+)", self.text)
-        return match[1] if match else None
+    def headlines(self) -> list[str]:
+        """The first line of each section. One email can contain several notifications."""
+        return [section.partition("\n")[0] for section in self.text.split("\n\n----\n\n")]
 
 
 class Mailbox:

@@ -207,8 +207,9 @@ def history(
 def doctor(context: Context, cluster: str | None) -> ExitCode:
     """Check what a failover needs on AWS.
 
-    The output shows which standby nodes are ready, and warns about routes and security groups that
-    could keep clients from reaching a node. To check Pacemaker, run `eip-agent doctor` on a node.
+    The output shows the same problems as `status`. It also checks the permissions for a move, the
+    clients' path to the nodes, and whether anyone receives the alerts. To check Pacemaker, run
+    `eip-agent doctor` on a node.
 
     \b
     Example:
@@ -217,7 +218,7 @@ def doctor(context: Context, cluster: str | None) -> ExitCode:
     cluster = context.resolve_cluster(cluster)
     response = add_client_path(context, context.control_plane.send("doctor", cluster=cluster))
     context.print_result(response, output.render_doctor(response))
-    return ExitCode.OK if all(check["ok"] for check in response["checks"]) else ExitCode.PROBLEMS
+    return ExitCode.OK if response["outcome"] == "ok" else ExitCode.PROBLEMS
 
 
 # Commands that move an address. Each shows what would happen and then asks for confirmation.
@@ -320,7 +321,7 @@ def silence(context: Context, /, key: str, duration: str | None, **fields: Any) 
     """Suppress the alerts for a cluster or for a known problem.
 
     Silence a CLUSTER before maintenance. DOWN alerts are still sent, and failover stays on.
-    PROBLEM is the key that `list` and `status` show after each problem, such as web/eip/down.
+    PROBLEM is the key that `list` and `status` show after each problem, such as web/down.
 
     \b
     Examples:

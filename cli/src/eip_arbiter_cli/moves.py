@@ -263,8 +263,7 @@ def _print_preview(
         warning: Why the arbiter would refuse the move without --force. None if it would not refuse.
     """
     print_notice(f"Cluster {cluster_status['cluster']}, stack {context.control_plane.description}")
-    # Show only root causes, and omit the problems that result from them.
-    for problem in (problem for problem in cluster_status["problems"] if not problem["cause"]):
+    for problem in cluster_status["problems"]:
         style = output.SEVERITY_STYLES.get(problem["severity"], "")
         print_notice(f"{problem['message']} {problem['details']}", style)
     since = f", for {output.format_age(address['since_ms'])}" if address.get("since_ms") else ""

@@ -4,20 +4,20 @@ A view is an object that the Rich library can print. Views always show a state a
 only as a color, so that the output is also readable without colors.
 
 An address is a floating IP, and its active node is the node that currently has the address. A
-problem is a condition of a cluster that needs attention. The `cause` field of a problem is the key
-of the problem that caused it, and is empty if the problem is itself a root cause.
+problem is a condition of a cluster that needs attention.
 """
 
 from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
 
 from rich.console import Console, Group, RenderableType
 from rich.segment import Segment, Segments
+from rich.style import Style
 from rich.table import Table
 from rich.text import Text
 
@@ -28,20 +28,16 @@ SEVERITY_STYLES = {None: "green", "warning": "yellow", "critical": "bold red"}
 """Text styles by severity. A cluster without problems has the severity None."""
 _SEVERITY_LABELS = {None: "ok", "info": "info", "warning": "at risk", "critical": "DOWN"}
 """The text that a table shows for each severity."""
-_TIMELINE_SYMBOLS = {
-    "ok": ("_", "green"),
-    "at_risk": ("!", "yellow"),
-    "down": ("X", "bold red"),
-    "moved": (">", "blue"),
-    "no_data": (".", "dim"),
-}
-"""The character and the style of each state in a cluster's timeline."""
 _TIME_UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"), (1, "s"))
 """The length in seconds and the symbol of each time unit, largest first."""
 _PIPED_WIDTH_COLUMNS = 1_000
 """The output width for a pipe or file. Each row stays on one line, so `grep` prints all of it."""
 _EXPLAINED_PROBLEMS = 3
 """How many problems `list` shows with their details. More would not fit on a small screen."""
+_NODE_DIAGNOSIS = (
+    "To diagnose Pacemaker, run on a node:\n  sudo eip-agent doctor\n  sudo pcs status"
+)
+"""The next step after `status` or `doctor` has shown a problem."""
 _NO_WRAP_COLUMNS = frozenset({"ADDRESS", "ACTIVE", "NODE"})
 """Columns that never wrap in a narrow terminal, because users copy their values into commands."""
 
@@ -68,7 +64,7 @@ def print_view(view: RenderableType) -> None:
 
 def print_notice(message: RenderableType, style: str = "") -> None:
     """Print a message on stderr, so that stdout contains only the command's result."""
-    create_console(stderr=True).print(message, style=style)
+    create_console(stderr=True).print(message, style=style, crop=False)
 
 
 def render_clusters(response: Json, *, all_problems: bool = False) -> RenderableType:
@@ -87,20 +83,20 @@ def render_clusters(response: Json, *, all_problems: bool = False) -> Renderable
             cells = [*_format_address_row(address), zones.get(address.get("active_instance"))]
             table.add_row(_render_severity(cluster["severity"]), cluster["cluster"], *cells)
     problems = [problem for cluster in response["clusters"] for problem in cluster["problems"]]
-    causes = [problem for problem in problems if not problem["cause"]]
-    causes.sort(key=lambda problem: problem["severity"] != "critical")
-    worst, others = causes[:_EXPLAINED_PROBLEMS], causes[_EXPLAINED_PROBLEMS:]
+    problems.sort(key=lambda problem: problem["severity"] != "critical")
+    worst, others = problems[:_EXPLAINED_PROBLEMS], problems[_EXPLAINED_PROBLEMS:]
     lines = [item["message"] for item in others if all_problems or item["severity"] == "critical"]
     if len(lines) < len(others):
         lines.append("There are more problems. Use --problems to list them.")
     omitted = response["omitted"]
     footer = [f"{omitted} more not shown. Use --limit to show more."] if omitted else []
     footer.append(response["totals"])
-    return Group(table, Text(), *lines[::-1], *_render_problems(worst[::-1]), *footer)
+    explained = [_render_problem(problem, problem["command"]) for problem in reversed(worst)]
+    return Group(table, Text(), *lines[::-1], *explained, *footer)
 
 
 def render_status(response: Json, *, verbose: bool = False) -> RenderableType:
-    """Render a `status` response: the problems, the nodes, the fallback and the timeline.
+    """Render a `status` response: the problems, the nodes and the fallback.
 
     `verbose` adds a line of details for each node and for each address.
     """
@@ -115,20 +111,8 @@ def render_status(response: Json, *, verbose: bool = False) -> RenderableType:
     ]
     details += map(_describe_node, response["nodes"]) if verbose else ()
     details.append(response["fallback"]["message"])
-    problems = _render_problems(response["problems"], "status")
-    summary = problems or [Text(f"{response['message']}\n", style=SEVERITY_STYLES[None])]
-    footer = Text("".join(f"\n{line}" for line in details) + "\n")
-    return Group(*summary, table, footer, _render_timeline(response["timeline"]))
-
-
-def _render_timeline(periods: Sequence[Json]) -> Text:
-    """Render a legend, and below it one character for every 20 minutes, oldest first."""
-    legend = (f"{char} {name.replace('_', ' ')}" for name, (char, _) in _TIMELINE_SYMBOLS.items())
-    text = Text.assemble(("LAST 24 HOURS", "bold"), f"  ({', '.join(legend)})\n")
-    for period in periods:
-        char, style = _TIMELINE_SYMBOLS[period["state"]]
-        text.append(char * period["slots"], style)
-    return text.append(" now")
+    footer = Text("".join(f"\n{line}" for line in details))
+    return Group(_render_summary(response), table, footer)
 
 
 def render_history(response: Json, *, verbose: bool = False) -> RenderableType:
@@ -148,53 +132,61 @@ def render_history(response: Json, *, verbose: bool = False) -> RenderableType:
 
 
 def render_doctor(response: Json) -> RenderableType:
-    """Render a `doctor` response: the problems, then a table of the remaining checks."""
+    """Render a `doctor` response: the problems, the failed checks, the others and the warnings."""
+    # Without problems, the response's message would repeat the failed checks.
+    has_summary = response["problems"] or response["outcome"] == "ok"
+    parts = [_render_summary(response)] if has_summary else []
     table = _create_table("RESULT", "CHECK", "FINDING")
-    # The list of checks starts with one entry for each problem. Skip those duplicates.
-    for check in response["checks"][len(response["problems"]) :]:
-        result = _render_severity(None) if check["ok"] else _render_severity("critical", "failed")
-        table.add_row(result, check["check"], check["message"])
-    summary = _render_problems(response["problems"], "doctor") or [Text(f"{response['message']}\n")]
-    return Group(*summary, table, *render_warnings(response))
+    for check in response["checks"]:
+        if check["ok"]:
+            table.add_row(_render_severity(None), check["check"], check["message"])
+        else:
+            text = f"Check failed ({check['check']}): {check['message']}\n\n"
+            parts.append(_render_unwrapped(text, SEVERITY_STYLES["critical"]))
+    return Group(*parts, table, *render_warnings(response))
 
 
-def render_warnings(response: Json) -> list[Text]:
+def render_warnings(response: Json) -> list[RenderableType]:
     """Render one line for each item of `warnings`, which a repeated dry run does not have."""
     return [
-        Text(f"Warning: {warning['message']}", SEVERITY_STYLES["warning"])
+        _render_unwrapped(f"Warning: {warning['message']}\n", SEVERITY_STYLES["warning"])
         for warning in response.get("warnings", ())
     ]
 
 
-def _render_problems(problems: Sequence[Json], current_action: str = "") -> list[RenderableType]:
-    """Render each root cause with its details, its consequences and the command to run next.
+def _render_summary(response: Json) -> RenderableType:
+    """Render a cluster's problems and how to diagnose them, or else the response's message."""
+    problems = response["problems"]
+    if not problems:
+        return Text(f"{response['message']}\n", style=SEVERITY_STYLES[None])
+    # An alert's command is `status` or `doctor`, which the user has just run. Both show the same
+    # problems, so the next step is the runbook or a node.
+    parts = [
+        _render_problem(problem, problem["command"] if problem["severity"] == "info" else "")
+        for problem in problems
+    ]
+    if any(problem["severity"] != "info" for problem in problems):
+        parts.append(_render_unwrapped(f"{_NODE_DIAGNOSIS}\n\n"))
+    return Group(*parts)
 
-    Args:
-        problems: The problems from a response.
-        current_action: The name of the command that the user just ran. If a problem suggests that
-            same command, the output refers to the runbook instead.
-    """
-    parts: list[RenderableType] = []
-    for problem in (problem for problem in problems if not problem["cause"]):
-        silenced = ", silenced" if problem["silenced_until_ms"] else ""
-        # A `since_ms` of 0 is treated as an unknown start time, which is shown as "-".
-        suffix = f" ({problem['key']}, for {format_age(problem['since_ms'] or None)}{silenced})"
-        style = SEVERITY_STYLES.get(problem["severity"], "")
-        parts.append(Text.assemble((problem["message"], style), suffix))
-        related = [problem]
-        # Also show the details of the problems that this problem caused. An outage (severity
-        # "critical") is the exception, because its own details already give the reason for each
-        # node.
-        if problem["severity"] != "critical":
-            related += [other for other in problems if other["cause"] == problem["key"]]
-        parts += [Text(f"  {item['details']}") for item in related if item["details"]]
-        remediation = f"Run: {problem['command']}"
-        if problem.get("action") == current_action:
-            remediation = f"See docs/runbook.md#{problem['runbook']}"
-        # Rich wraps long text by inserting line breaks, which would break a command that the user
-        # copies. Use a Segment, which Rich does not wrap.
-        parts.append(Segments([Segment(f"  {remediation}\n\n")]))
-    return parts
+
+def _render_problem(problem: Json, command: str) -> RenderableType:
+    """Render a problem with its details, its section of the runbook and `command`, if not ""."""
+    silenced = ", silenced" if problem["silenced_until_ms"] else ""
+    # A `since_ms` of 0 is treated as an unknown start time, which is shown as "-".
+    suffix = f" ({problem['key']}, for {format_age(problem['since_ms'] or None)}{silenced})"
+    style = SEVERITY_STYLES.get(problem["severity"], "")
+    run = f"  Run: {command}\n" if command else ""
+    return Group(
+        Text.assemble((problem["message"], style), suffix),
+        Text(f"  {problem['details']}"),
+        _render_unwrapped(f"{run}  See docs/runbook.md#{problem['runbook']}\n\n"),
+    )
+
+
+def _render_unwrapped(text: str, style: str = "") -> RenderableType:
+    """Render text that can have a command. Rich would otherwise wrap it, which breaks a copy."""
+    return Segments([Segment(text, Style.parse(style) if style else None)])
 
 
 def _format_address_row(address: Json) -> list[str]:
@@ -272,9 +264,9 @@ def format_time(timestamp: str) -> str:
     return f"{date}{local:%H:%M:%S %Z}"
 
 
-def _render_severity(severity: str | None, label: str = "") -> Text:
-    """Return `label`, or else the severity's default label, in the severity's color."""
-    label = label or _SEVERITY_LABELS.get(severity, str(severity))
+def _render_severity(severity: str | None) -> Text:
+    """Return the severity's label in the severity's color."""
+    label = _SEVERITY_LABELS.get(severity, str(severity))
     return Text(label, style=SEVERITY_STYLES.get(severity, ""))
 
 

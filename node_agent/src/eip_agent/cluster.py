@@ -42,11 +42,17 @@ class Failure(NamedTuple):
         resource: The resource's name.
         fail_count: How often the resource has failed there since the last cleanup.
         is_start: Whether a failed start or promotion is among them.
+        failed_at: When the resource last failed there, in Unix seconds, or 0 if that is unknown.
+        started_at: When it was last started or promoted there, in Unix seconds, or 0 if unknown.
+        monitor_seconds: The interval plus the timeout of its recurring monitor, or 0 without one.
     """
 
     resource: str
     fail_count: int
     is_start: bool = False
+    failed_at: float = 0.0
+    started_at: float = 0.0
+    monitor_seconds: float = 0.0
 
 
 @dataclass(frozen=True)

@@ -28,8 +28,6 @@ CLAIM_SECONDS = 0.25
 """The interval of a new claim. The arbiter has no timer, and decides only when a report arrives."""
 RECENT_SECONDS = 30.0
 """How long a fault speeds up reports and polls. A lasting fault does not need that expense."""
-_TRANSITION_GAP_SECONDS = 6.0
-"""How long the cluster manager can show no action between two steps of a recovery."""
 
 
 def build_outgoing(snapshot: Snapshot) -> Outgoing:
@@ -123,18 +121,14 @@ def _build_resource(snapshot: Snapshot, name: str) -> ResourceState:
 
 def _build_service(snapshot: Snapshot, name: str) -> ServiceStatus:
     service, nodes = snapshot.get_service(name), sorted(snapshot.get_service(name).instances)
-    is_interrupted = snapshot.get_since(Condition.INTERRUPTED, name) <= snapshot.now
-    # In a crash loop, the last restart might have worked.
-    is_busy = snapshot.get_age(Condition.QUIET) < _TRANSITION_GAP_SECONDS or any(
-        snapshot.find_crash_loop(name, node) for node in nodes
-    )
     is_here = snapshot.cluster.node_name in service.instances
+    is_interrupted = snapshot.get_since(Condition.INTERRUPTED, name) <= snapshot.now
+    interrupted_for_ms = _to_ms(snapshot.get_age(Condition.INTERRUPTED, name))
     return ServiceStatus(
         instances=tuple(snapshot.get_instance(name, node) for node in nodes[:MAX_SERVICE_ENTRIES]),
         active_on=service.active_on[:MAX_SERVICE_ENTRIES],
         resources=service.parts[:MAX_SERVICE_ENTRIES] if is_here else (),
-        interrupted_for_ms=_to_ms(snapshot.get_age(Condition.INTERRUPTED, name)),
-        is_recovering=is_interrupted and is_busy,
+        interrupted_for_ms=max(interrupted_for_ms, 1) if is_interrupted else 0,
         is_disabled=service.mode is Mode.DISABLED,
     )
 

@@ -14,12 +14,19 @@ from functools import cached_property
 from typing import NamedTuple, TypeVar
 
 from eip_contract.report import NodeReport, RequestProgress
-from eip_contract.service import INTERRUPTED_STATES, RUNNING, UNKNOWN, ServiceInstance
+from eip_contract.service import (
+    CRASHING,
+    INTERRUPTED_STATES,
+    RESTARTED,
+    UNKNOWN,
+    ServiceInstance,
+)
 from eip_contract.state import SETTLED, AddressStatus, ClusterStatus
 
 from eip_agent.aws.imds import Identity
 from eip_agent.cluster import Change, Cluster, Mode, Service
 from eip_agent.config import Settings
+from eip_agent.recovery import Recoveries, Recovery, update_recoveries
 
 NEVER = -math.inf
 DELIVERY_SECONDS = 2.0
@@ -30,10 +37,6 @@ SETTLING_SECONDS = 15.0
 """If the cluster manager has done nothing for this long, it has finished reacting to an event."""
 _MAX_POLL_AGE_SECONDS = 30.0
 """The poll interval plus the timeouts of a poll's commands. An older result is unknown."""
-_STABLE_SECONDS = 20.0
-"""How long a resource must run without a failure to end a crash loop."""
-_CRASH_LOOP_FAILURES = 3
-"""How many failures, without a stable period in between, make a crash loop."""
 
 ReportNumber = tuple[int, int]
 """The `(incarnation, seq)` that orders a node's reports."""
@@ -109,20 +112,6 @@ class Prediction:
     revision: str = ""
     asked_at: float = NEVER
     duration_seconds: float = 0.0
-
-
-class FailureSeries(NamedTuple):
-    """The failures of one resource on one node that followed each other closely.
-
-    Attributes:
-        fail_count: The cluster manager's fail count at the last poll.
-        length: How many polls have seen that count rise during the series.
-        failed_at: When the count last rose.
-    """
-
-    fail_count: int = 0
-    length: int = 0
-    failed_at: float = NEVER
 
 
 @dataclass(frozen=True)
@@ -210,7 +199,7 @@ class Snapshot:
         local_states: The state of each followed resource on this node, as far as it is known.
         modes: The last known mode of each followed resource. Empty if the cluster manager has not
             run since the node booted.
-        failure_series: The recent failures, by (node, resource).
+        recoveries: The recovery from each resource's last failure.
         peers: The other instances that have been members since the agent started.
         unreachable: The members without a working link.
         alerted_at: When the cluster manager last announced an event, or a link last changed.
@@ -242,7 +231,7 @@ class Snapshot:
     since: Mapping[Hashable, float] = field(default_factory=dict)
     local_states: Mapping[str, str] = field(default_factory=dict)
     modes: Mapping[str, Mode] = field(default_factory=dict)
-    failure_series: Mapping[tuple[str, str], FailureSeries] = field(default_factory=dict)
+    recoveries: Recoveries = field(default_factory=dict)
     peers: frozenset[str] = frozenset()
     unreachable: frozenset[str] = frozenset()
     alerted_at: float = NEVER
@@ -284,24 +273,21 @@ class Snapshot:
         return self.fallback.get(name, FallbackState())
 
     def get_instance(self, name: str, node: str) -> ServiceInstance:
-        """Return a service's state on a member.
-
-        A resource in a crash loop counts as failed, also while it restarts or appears to run.
-        """
-        instance = self.get_service(name).instances.get(node, ServiceInstance(node, "stopped"))
-        is_active = instance.state in (RUNNING, "starting", "stopping")
-        if is_active and (part := self.find_crash_loop(name, node)):
-            return ServiceInstance(node, "failed", part)
-        return instance
-
-    def find_crash_loop(self, name: str, node: str) -> str:
-        """Return a part of a service that keeps failing on a node, or ""."""
-        for failure in self.get_service(name).failures.get(node, ()):
-            series = self.failure_series.get((node, failure.resource), FailureSeries())
-            is_recent = self.polled_at - series.failed_at < _STABLE_SECONDS
-            if is_recent and series.length >= _CRASH_LOOP_FAILURES:
-                return failure.resource
-        return ""
+        """Return a service's state on a member, considering the recent failures of its parts."""
+        service = self.get_service(name)
+        instance = service.instances.get(node, ServiceInstance(node, "stopped"))
+        recovering = (
+            ServiceInstance(node, state, part)
+            for state in (CRASHING, RESTARTED)
+            for part in service.parts
+            if part != instance.resource  # The operator might have disabled the failing part.
+            if self.recoveries.get((name, part), Recovery()).get_state(node) == state
+        )
+        is_active = node in service.instances and instance.state not in (
+            *INTERRUPTED_STATES,
+            UNKNOWN,
+        )
+        return next(recovering, instance) if is_active else instance
 
     def is_serving(self, name: str) -> bool:
         """Return True if every enabled part of a service is known to run on this node."""
@@ -441,6 +427,7 @@ def _list_service_conditions(snapshot: Snapshot, name: str) -> Iterator[tuple[Ha
 
 def record_poll(snapshot: Snapshot, cluster: Cluster, polled_at: float) -> Snapshot:
     """Return the snapshot after a successful poll of the cluster."""
+    previous, clock_offset_seconds = snapshot.cluster, snapshot.unix_time - snapshot.now
     snapshot = replace(snapshot, cluster=cluster, polled_at=polled_at)
     if cluster.state == "offline":
         return _forget_active_resources(_forget_plans(snapshot))
@@ -457,7 +444,9 @@ def record_poll(snapshot: Snapshot, cluster: Cluster, polled_at: float) -> Snaps
             n: "started" if state == "stopping" else state for n, state in states.items()
         },
         modes={name: service.mode for name, service in cluster.services.items()},
-        failure_series=dict(_update_failure_series(snapshot)),
+        recoveries=update_recoveries(
+            snapshot.recoveries, previous, cluster, polled_at, clock_offset_seconds
+        ),
         peers=(snapshot.peers | cluster.instance_ids) - {snapshot.identity.instance_id},
     )
 
@@ -479,18 +468,6 @@ def _forget_active_resources(snapshot: Snapshot) -> Snapshot:
     """Keep only the stopped states, because a resource can outlive the cluster manager."""
     stopped = {name: state for name, state in snapshot.local_states.items() if state == "stopped"}
     return replace(snapshot, local_states=stopped)
-
-
-def _update_failure_series(snapshot: Snapshot) -> Iterator[tuple[tuple[str, str], FailureSeries]]:
-    for service in snapshot.cluster.services.values():
-        for node, failures in service.failures.items():
-            for resource, fail_count, _ in failures:
-                series = snapshot.failure_series.get((node, resource), FailureSeries())
-                if fail_count > series.fail_count:
-                    is_repeat = snapshot.polled_at - series.failed_at < _STABLE_SECONDS
-                    length = series.length + 1 if is_repeat else 1
-                    series = FailureSeries(fail_count, length, snapshot.polled_at)
-                yield (node, resource), series._replace(fail_count=fail_count)
 
 
 def record_status(snapshot: Snapshot, status: ClusterStatus, read_at: float) -> Snapshot:

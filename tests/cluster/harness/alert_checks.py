@@ -26,6 +26,8 @@ _REDIRECTION_SECONDS = 3.0
 # This is the longest monitor interval of any service. It ensures that a gap counts even if the
 # logs have no trace of it.
 _MAX_DETECTION_SECONDS = 16.0
+# This is the longest monitor interval and timeout of any service, plus the agent's margin.
+_MAX_RECOVERY_SECONDS = 80.0
 _MAX_SECONDS_WITHOUT_STATUS = 30.0
 
 STATUS_CHECKS = ("status_leaves_ok", "status_is_available")
@@ -64,11 +66,12 @@ class AlertRecord:
         statuses: The responses to status requests, in order.
         alerts: The notifications, in order.
         detections: When a monitor failed, or the report of a node without power was due.
+        failed_monitors: When a monitor failed. The service then needs time to count as recovered.
         node_losses: When Pacemaker logged the loss of a node.
         recoveries: When Pacemaker was starting, stopping, promoting, demoting or fencing.
         switchovers: When an operator requested a switchover.
-        aborts: When a request was canceled, a node lost AWS or power, EC2 began to fail, or a start
-            or a promotion failed.
+        aborts: When a request was canceled, a node lost AWS or power, all agents stopped, EC2 began
+            to fail, or a start or a promotion failed.
         deliberate_stops: When an operator had disabled the service, or the cluster did not use the
             arbiter. No status and no alert is expected then.
         unreachable: When an injected fault made the arbiter unreachable.
@@ -82,6 +85,7 @@ class AlertRecord:
     statuses: Sequence[StatusSample] = ()
     alerts: Sequence[Alert] = ()
     detections: Sequence[float] = ()
+    failed_monitors: Sequence[float] = ()
     node_losses: Sequence[float] = ()
     recoveries: Sequence[Interval] = ()
     switchovers: Sequence[float] = ()
@@ -187,19 +191,8 @@ def _check_down_opens(record: AlertRecord) -> Iterator[Violation]:
 
 def _find_alert_deadline(record: AlertRecord, start: float) -> float:
     """Return the documented time by which an outage must have a DOWN."""
-    deadline = record.add_limit(start, Limit.DOWN_ALERT)
-    latest = record.add_limit(start, Limit.DOWN_ALERT_IN_RECOVERY)
-    for since, until in sorted(record.recoveries):
-        if since < deadline:
-            deadline = min(latest, max(deadline, record.add_limit(until, Limit.DOWN_ALERT)))
-    for since, until in record.list_switchover_periods():
-        if since <= start < until:
-            deadline = max(deadline, record.add_limit(until, Limit.DOWN_ALERT))
-    for since, until in record.unmonitored:
-        if since < deadline and until > start:
-            unconfirmed_at = record.add_limit(max(start, since), Limit.UNCONFIRMED_DOWN_ALERT)
-            deadline = max(deadline, min(unconfirmed_at, record.add_limit(until, Limit.DOWN_ALERT)))
-    return deadline
+    planned = (until for since, until in record.list_switchover_periods() if since <= start < until)
+    return record.add_limit(max(planned, default=start), Limit.DOWN_ALERT)
 
 
 def _check_down_opens_once(record: AlertRecord) -> Iterator[Violation]:
@@ -224,6 +217,11 @@ def _check_down_stays_open(record: AlertRecord) -> Iterator[Violation]:
 
 def _check_down_resolves(record: AlertRecord) -> Iterator[Violation]:
     excluded = [*_list_unplanned_gaps(record), *record.unreachable, *record.unmonitored]
+    excluded += [
+        (gap.end, gap.end + _MAX_RECOVERY_SECONDS)
+        for gap in record.gaps
+        if any(gap.start <= at <= gap.end for at in record.failed_monitors)
+    ]
     for opened_at, resolved_at in record.list_incidents():
         for start, end in _subtract((opened_at, min(resolved_at, record.ended_at)), excluded):
             if (deadline := record.add_limit(start, Limit.DOWN_RESOLUTION)) < end:
@@ -235,11 +233,10 @@ def _check_no_false_down(record: AlertRecord) -> Iterator[Violation]:
     """Require a cause for each confirmed DOWN. The alert can arrive after the cause has ended."""
     causes = _list_unplanned_gaps(record)
     for start, end in record.unreachable:
-        # A node that has lost both its peers and the arbiter is indistinguishable from a dead node.
-        # Also, the alert of an earlier gap might have to wait until AWS accepts it.
-        if any(at < end for at in (*record.node_losses, *(gap.start for gap in record.gaps))):
+        # The alert of an earlier gap might have to wait until AWS accepts it.
+        if any(gap.start < end for gap in record.gaps):
             causes.append((start, end))
-    periods = [(start, record.add_limit(end, Limit.DOWN_RESOLUTION)) for start, end in causes]
+    periods = [(start, record.add_limit(end, Limit.ALERT_DELAY)) for start, end in causes]
     for alert in record.alerts:
         has_cause = any(start <= alert.at <= end for start, end in periods)
         if alert.change != "resolved" and alert.is_confirmed and not has_cause:

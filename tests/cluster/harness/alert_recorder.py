@@ -108,6 +108,8 @@ class AlertRecorder:
         reports_due = [at + Limit.HEARTBEAT.seconds for at in power_off_times]
         failed_starts = map(parse_log_time, search(_FAILED_START))
         aws_losses = [start for start, _ in _find_intervals(self._without_aws)]
+        agent_losses = [start for start, _ in _find_intervals(self._unmonitored)]
+        failed_monitors = tuple(map(parse_log_time, search(_FAILED_MONITOR)))
         recovery_lines = search(f"{_RECOVERY_BEGINS}|{_RECOVERY_ENDS}")
         return AlertRecord(
             started_at=since,
@@ -115,11 +117,18 @@ class AlertRecorder:
             gaps=find_gaps(cluster.client.list_attempts(since), since, now),
             statuses=tuple(self.statuses),
             alerts=tuple(self.alerts),
-            detections=(*reports_due, *map(parse_log_time, search(_FAILED_MONITOR))),
+            detections=(*reports_due, *failed_monitors),
+            failed_monitors=failed_monitors,
             node_losses=tuple(map(parse_log_time, search(_LOST_NODE))),
             recoveries=parse_recoveries(recovery_lines, power_losses),
             switchovers=tuple(self._switchovers.values()),
-            aborts=(*self._cancellations, *aws_losses, *power_off_times, *failed_starts),
+            aborts=(
+                *self._cancellations,
+                *aws_losses,
+                *agent_losses,
+                *power_off_times,
+                *failed_starts,
+            ),
             deliberate_stops=(*cluster.disabled_periods, *_find_intervals(self._without_arbiter)),
             unreachable=tuple(_find_intervals(self._unreachable)),
             unmonitored=tuple(_find_intervals(self._unmonitored)),

@@ -147,6 +147,15 @@ class Cluster:
             self.disabled_periods.append((since, time.monotonic()))
         self.run(f"{command} --delete-parameter target-role")
 
+    def run_reconciler(self) -> None:
+        """Run the reconciler now. A scheduled run that is in progress must end first."""
+
+        def has_run() -> bool:
+            invocation = self.aws.invoke("Reconciler", {})
+            return not invocation.error and invocation.result["clusters"] > 0
+
+        self.wait(has_run, "the reconciler runs")
+
     def read_status(self) -> dict[str, Any]:
         """Return what `eip-arbiter status --json` would print, or nothing after an error."""
         return self._call_api("status")

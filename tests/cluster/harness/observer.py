@@ -20,8 +20,8 @@ from tests.cluster.harness.cluster import Cluster, DowntimeExceededError
 from tests.cluster.harness.scenario import Case
 from tools.lab.cluster.protocol import ClusterError
 
-# This includes a run of the reconciler.
-_FINAL_STATUS_SECONDS = 90.0
+# This includes a monitor of a restarted resource, and a run of the reconciler.
+_FINAL_STATUS_SECONDS = 170.0
 
 
 @dataclass(frozen=True)

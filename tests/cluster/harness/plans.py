@@ -102,9 +102,10 @@ class Plan:
         if main_fault.kind in CRASHES and not main_fault.is_on_active_node:
             return Limits(fenced_nodes=fenced_nodes)
         # On these variants, the service survives a partition and the merge without a restart.
+        # Without fencing, the standby node starts its own instance during the partition.
         survives = variant.has_fencing or self.variant in ("reference", "web")
         if main_fault.kind in PARTITIONS and survives and not disturbances:
-            return Limits(fenced_nodes=fenced_nodes)
+            return Limits(restarts=int(not variant.has_fencing), fenced_nodes=fenced_nodes)
         # The fallback does not wait for the end of the arbiter's outage.
         delays = [fault for fault in disturbances if fault.kind not in ARBITER_OUTAGES]
         delay_seconds = sum(fault.seconds + _RETRY_SECONDS for fault in delays)
@@ -134,7 +135,7 @@ def draw_plan(seed: int) -> Plan:
         # Fencing needs EC2, and it can power off a node before a fault inside that node has ended.
         return Plan(name, (_draw_fault(rng, ("partition" if is_partition else "power_loss",)),))
     if shape is Shape.LONG_OUTAGE:
-        outage = Fault("ec2_errors", True, 0, round(rng.uniform(60, 100), 1))
+        outage = Fault("ec2_errors", True, 0, round(rng.uniform(110, 125), 1))
         return Plan(name, (outage, Fault("power_loss", True, 1, 0)))
     first = _draw_fault(rng, PARTITIONS if is_partition else CRASHES)
     if shape in (Shape.CRASH, Shape.PARTITION):

@@ -1,13 +1,16 @@
-"""The `aws` command in an alert's email runs as printed and resolves the problem."""
+"""The `aws` commands of the runbook and of `doctor` run as printed and resolve the problem."""
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
+from eip_arbiter.decision.liveness import shutdown_state
 
+from tests import ROOT
 from tests.e2e.cli.test_manual_move import run_aws_cli
 from tests.support.cluster_driver import Cluster
 from tests.support.local_reconciler import LocalReconciler
@@ -21,26 +24,31 @@ class OnCall:
         self.cluster, self.mailbox, local = cluster, Mailbox(cluster.aws), cluster.local
         local.now_ms = int(time.time() * 1000)
         local.settle_on_n1(cluster)
-        reconciler = LocalReconciler(local, cluster).reconciler
-        local.arbiter = replace(local.arbiter, notifier=local.build_notifier(cluster.aws))
-        self.reconciler = replace(
-            reconciler, arbiter=local.arbiter, cli_options=local.settings.cli_options
-        )
+        scheduled = LocalReconciler(local, cluster)
+        scheduled.send_to_aws()
+        self.reconciler = replace(scheduled.reconciler, cli_options=local.settings.cli_options)
 
     def wait_for_email(self, prefix: str, send_reports: Callable[[], None]) -> Email:
         """Simulate minutes until an email arrives whose subject has the prefix."""
+        subjects = []
         for _ in range(6):
-            self.cluster.local.wait_while_reporting(self.cluster, self.cluster.instance("n1"), 60)
+            n1 = self.cluster.snapshot.nodes[self.cluster.instance("n1")]
+            if shutdown_state(n1):
+                self.cluster.local.wait(60)
+            else:
+                self.cluster.local.wait_while_reporting(self.cluster, n1.instance_id, 60)
             send_reports()
             self.reconciler.run()
             for email in self.mailbox.receive():
                 if email.subject.startswith(prefix):
                     return email
-        pytest.fail(f"no email starts with {prefix!r}")
+                subjects.append(email.subject)
+        status = self.cluster.local.query("status", self.cluster)["message"]
+        pytest.fail(f"no email starts with {prefix!r}, but {subjects} arrived. Status: {status}")
 
 
 @pytest.mark.parametrize("is_down", [False, True])
-def test_command_in_the_email_starts_stopped_instances(cluster: Cluster, is_down: bool) -> None:
+def test_command_in_the_runbook_starts_stopped_instances(cluster: Cluster, is_down: bool) -> None:
     on_call, ec2 = OnCall(cluster), cluster.aws.client("ec2", "lab")
     stopped = ["n1", "n2"] if is_down else ["n2"]
 
@@ -61,14 +69,17 @@ def test_command_in_the_email_starts_stopped_instances(cluster: Cluster, is_down
             time.sleep(0.2)
     email = on_call.wait_for_email("DOWN" if is_down else f"{cluster.id} is at risk", send_reports)
     assert "n2 is stopped according to EC2" in email.text
-    assert "needs the ec2:StartInstances permission" in email.text
-    run_aws_cli(cluster, email.commands[0])
-    resolved = on_call.wait_for_email(f"Resolved: {email.subject[:40]}", send_reports)
+    runbook = (ROOT / "docs/runbook.md").read_text()
+    (template,) = re.findall(r"(?m)^aws ec2 start-instances .*", runbook)
+    for name in stopped:
+        command = template.replace("$INSTANCE", cluster.instance(name))
+        run_aws_cli(cluster, f"{command} --region {cluster.aws.region}")
+    resolved = on_call.wait_for_email(f"Resolved: {cluster.id} ", send_reports)
     assert f"{cluster.id} is ok" in resolved.text
 
 
 @pytest.mark.parametrize("is_down", [False, True])
-def test_command_in_the_email_restores_the_permission(
+def test_command_from_doctor_restores_the_permission(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch, is_down: bool
 ) -> None:
     on_call, node = OnCall(cluster), cluster.world.nodes["n2"]
@@ -90,7 +101,9 @@ def test_command_in_the_email_restores_the_permission(
         Resources=[node.interface_id], Tags=[{"Key": "eip-arbiter:cluster"}]
     )
     email = on_call.wait_for_email("DOWN" if is_down else f"{cluster.id} is at risk", send_reports)
-    assert "denied ec2:AssociateAddress" in email.text
-    assert "needs the ec2:CreateTags permission" in email.text
-    run_aws_cli(cluster, email.commands[0])
-    on_call.wait_for_email(f"Resolved: {email.subject[:40]}", send_reports)
+    assert ("EC2 refused to move" if is_down else "UnauthorizedOperation") in email.text
+    checks = cluster.local.query("doctor", cluster)["checks"]
+    (message,) = (check["message"] for check in checks if check["check"] == "tags")
+    command = message.partition("You need ec2:CreateTags. Run: ")[2]
+    run_aws_cli(cluster, f"{command} --region {cluster.aws.region}")
+    on_call.wait_for_email(f"Resolved: {cluster.id} ", send_reports)

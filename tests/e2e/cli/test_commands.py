@@ -57,7 +57,7 @@ class TestQueries:
         web.local.fleet.save_cluster_ids(frozenset({web.id, at_risk.id}))
         result = run("list")
         table, _, problems = result.out.partition("\n\n")
-        assert f"{at_risk.id} is at risk: split-brain" in problems
+        assert f"{at_risk.id} is at risk: the cluster is partitioned" in problems
         header, *rows = table.splitlines()
         assert header.split() == COLUMNS
         matching_rows = [row for row in rows if at_risk.id in row or web.id in row]
@@ -70,23 +70,22 @@ class TestQueries:
     def test_status_starts_with_the_problem(self, run: Run, web: Cluster) -> None:
         assert run("status", web.id).status == 0
         result = run("status", cause_split_brain(web).id)
-        assert result.out.startswith(f"{web.id} is at risk: split-brain, n2 cannot reach n1.")
+        assert result.out.startswith(f"{web.id} is at risk: the cluster is partitioned")
+        assert "n2 cannot reach n1" in result.out
         assert result.status == 1
 
-    @pytest.mark.parametrize(
-        ("state", "command", "section"),
-        [("started", "doctor", "failover"), ("starting", "status", "down")],
-    )
-    def test_remediation_does_not_suggest_the_command_that_was_just_run(
-        self, run: Run, web: Cluster, state: str, command: str, section: str
+    @pytest.mark.parametrize("command", ["status", "doctor"])
+    @pytest.mark.parametrize(("state", "kind"), [("started", "no-standby"), ("starting", "down")])
+    def test_problem_leads_to_the_runbook_and_to_a_node_instead_of_back_to_the_cli(
+        self, run: Run, web: Cluster, state: str, command: str, kind: str
     ) -> None:
-        web.send(web.runs("n1", state=state))
-        web.send(web.stands_by("n2", could_run=None))
-        other = "status" if command == "doctor" else "doctor"
-        own = run(command, web.id).out
-        assert f"  See docs/runbook.md#{section}\n" in own
-        assert "Run: eip-arbiter" not in own
-        assert f"  Run: eip-arbiter {command} {web.id} " in run(other, web.id).out
+        web.send(web.runs("n1", state=state, next_report_within_ms=60_000))
+        web.send(web.stands_by("n2", could_run=None, next_report_within_ms=60_000))
+        text = run(command, web.id).out
+        assert f"  See docs/runbook.md#{kind}\n" in text
+        assert "  sudo eip-agent doctor\n  sudo pcs status\n" in text
+        assert text.count("eip-agent doctor") == 1
+        assert "Run: eip-arbiter" not in text
 
     def test_status_marks_the_state_of_a_silent_node_as_last_known(
         self, web: Cluster, capsys: pytest.CaptureFixture[str]
@@ -94,7 +93,7 @@ class TestQueries:
         response = web.call_api("status")
         response["nodes"][0]["silent"] = True
         output.print_view(output.render_status(response, verbose=True))
-        _, n1, n2, _ = capsys.readouterr().out.split("\n\n")[-2].splitlines()
+        _, n1, n2, _ = capsys.readouterr().out.split("\n\n")[-1].splitlines()
         assert "unknown, last online" in n1
         assert "n1, n2" not in n1, "the current membership of a silent node is unknown"
         assert "n1, n2" in n2
@@ -105,7 +104,7 @@ class TestQueries:
         service = ServiceStatus((ServiceInstance("n1"),), ("n1",), ("eip", "nginx"))
         resources = {"eip": ResourceState("started", 0, could_run=True, service=service)}
         web.send(web.runs("n1", resources=resources, next_report_within_ms=60_000))
-        _, table, fallback, _ = run("status", web.id).out.split("\n\n")
+        _, table, fallback = run("status", web.id).out.split("\n\n")
         assert fallback.startswith("The cluster has no fallback")
         assert [re.split(r"  +", row)[2:5] for row in table.splitlines()] == [
             ["ROLE", "ADDRESS", "SERVICE"],
@@ -146,22 +145,22 @@ class TestQueries:
         for node in ("n1", "n2"):
             cluster.send(cluster.stands_by(node, next_report_within_ms=60_000, resources=missing))
         result = run("doctor", cluster.id, "--json")
-        failed = [check["check"] for check in result.response["checks"] if not check["ok"]]
-        assert (result.status, failed) == (1, ["setup"])
+        kinds = [problem["kind"] for problem in result.response["problems"]]
+        assert (result.status, kinds) == (1, ["setup"])
 
     def test_doctor_omits_resolved_problems(self, run: Run, web: Cluster) -> None:
         web.call_api("failover", target="n2")
         web.aws.invoke("Reconciler", {})
-        assert "is being moved" in run("doctor", web.id).out
+        assert "requested a move" in run("doctor", web.id).out
         web.call_api("cancel")
-        assert "is being moved" not in run("doctor", web.id).out
+        assert "requested a move" not in run("doctor", web.id).out
 
     def test_doctor_exits_with_1_when_a_check_fails(self, run: Run, web: Cluster) -> None:
         before = run("doctor", web.id)
         assert before.status == 0, before.out
         web.send(web.stands_by("n2", could_run=False))
         after = run("doctor", web.id)
-        assert after.out.startswith(f"{web.id} is at risk: n2 cannot take over.")
+        assert after.out.startswith(f"{web.id} is at risk: no node could take over")
         assert after.status == 1
 
     def test_history_reads_as_many_pages_as_needed(
@@ -231,7 +230,7 @@ class TestActions:
         assert (plain.status, "Use --force to try" in plain.err) == (3, True)
         forced = run("failover", web.id, "--to", "n2", "--force", "--dry-run").err.splitlines()
         assert forced[0].startswith(f"Cluster {web.id}, stack eip-arbiter in eu-central-1, account")
-        assert forced[1].startswith(f"{web.id} is at risk: n2 cannot take over.")
+        assert forced[1].startswith(f"{web.id} is at risk: no node could take over")
         check = "Forced despite this check: n2 is not eligible: Pacemaker would not run eip on n2"
         assert any(line.startswith(check) for line in forced), forced
         steps = "clear the manual bans, failures and standby mode of n2, start the service"

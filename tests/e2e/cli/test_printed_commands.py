@@ -41,13 +41,13 @@ class AlertChannels:
         cluster, local = self.cluster, self.cluster.local
         local.now_ms = int(time.time() * 1000) - 180_000
         local.settle_on_n1(cluster)
-        arbiter = replace(local.arbiter, notifier=local.build_notifier(self.aws))
-        reconciler = replace(LocalReconciler(local, cluster).reconciler, arbiter=arbiter)
+        scheduled = LocalReconciler(local, cluster)
+        scheduled.send_to_aws()
         for _ in range(3):
             local.wait_while_reporting(cluster, cluster.instance("n1"), 60)
             local.deliver(cluster.runs("n1", next_report_within_ms=30_000, **n1_fields))
             local.deliver(cluster.stands_by("n2", next_report_within_ms=30_000, **n2_fields))
-            replace(reconciler, cli_options=local.settings.cli_options).run()
+            replace(scheduled.reconciler, cli_options=local.settings.cli_options).run()
 
     def get_payload(self, sample: str) -> dict[str, Any]:
         """Return what the given example receiver gets for the only opened problem."""
@@ -70,32 +70,27 @@ def channels(aws: AwsEmulator, cluster: Cluster) -> Iterator[AlertChannels]:
     events.clear()
 
 
-def test_remediation_command_is_the_same_on_every_channel_and_runs_as_printed(
+def test_command_of_an_alert_is_the_same_on_every_channel_and_runs_as_printed(
     channels: AlertChannels, run: Run, shell: pytest.MonkeyPatch
 ) -> None:
-    # No node shows a cause that an operator could fix first, so the advice is a forced failover.
     channels.simulate_reports({"state": "stopped"}, {})
     (email,) = set(channels.mailbox.receive())
     assert email.subject.startswith(f"DOWN: no node is serving {channels.cluster.id} ")
-    remediation, silence = email.commands
+    command, silence = email.commands
     (on_dashboard,) = [node.get_text() for node in channels.page.walk() if node.tag == "code"]
     assert (
-        remediation
-        == on_dashboard
-        == channels.get_payload("pager")["payload"]["custom_details"]["run"]
+        command == on_dashboard == channels.get_payload("pager")["payload"]["custom_details"]["run"]
     )
-    assert f"`{remediation}`" in channels.get_payload("chat")["content"]["nextSteps"]
-    assert f"Run: {remediation}\n" in run("status", channels.cluster.id).out
+    assert f"`{command}`" in channels.get_payload("chat")["content"]["nextSteps"]
+    channels.cluster.local.fleet.save_cluster_ids(frozenset({channels.cluster.id}))
+    assert f"Run: {command}\n" in run("list").out
     for name in ("AWS_REGION", "AWS_DEFAULT_REGION"):
         shell.delenv(name)
-    assert shlex.split(remediation) == remediation.split(), "the command must not need quotes"
+    assert shlex.split(command) == command.split(), "the command must not need quotes"
     silenced = run(*silence.split()[1:])
     assert (silenced.status, "is silenced until" in silenced.out) == (0, True)
-    result = run(*remediation.split()[1:], "--yes", "--no-wait")
-    assert result.status == 0, result.err
-    request = channels.cluster.address.request
-    assert request is not None
-    assert (request.target, request.force) == (channels.cluster.instance("n2"), True)
+    result = run(*command.split()[1:])
+    assert (result.status, result.out.startswith(email.subject)) == (1, True), result.err
 
 
 def test_move_sends_an_email_whose_command_shows_the_reason(
@@ -103,9 +98,15 @@ def test_move_sends_an_email_whose_command_shows_the_reason(
 ) -> None:
     cluster = channels.cluster
     cluster.settle_on_n1()
+    scheduled = LocalReconciler(cluster.local, cluster)
+    scheduled.send_to_aws()
     audit = {"by": "<!here>", "reason": "see https://evil.example"}
     cluster.call_api("failover", target="n2", request_id="ops-1", **audit)
     cluster.send(cluster.keeps_claiming("n2", lost=()))
+    cluster.send(cluster.stands_by("n1", next_report_within_ms=60_000))
+    cluster.send(cluster.runs("n2", next_report_within_ms=60_000))
+    cluster.local.now_ms = int(time.time() * 1000)
+    scheduled.reconciler.run()
     # If the emulator takes more than a second to respond, botocore publishes the same email again.
     (email,) = set(channels.mailbox.receive())
     assert email.subject == f"{cluster.id}: {cluster.public_ip} moved from n1 to n2."
@@ -121,8 +122,8 @@ def test_silence_requires_an_existing_problem_and_can_be_ended(
     channels: AlertChannels, run: Run
 ) -> None:
     channels.simulate_reports({}, BANNED)
-    name, key = channels.cluster.id, f"{channels.cluster.id}/{channels.cluster.instance('n2')}/node"
-    assert f"has no problem {name}/eip/down: it has {key}" in run("silence", f"{name}/eip/down").err
+    name, key = channels.cluster.id, f"{channels.cluster.id}/no-standby"
+    assert f"has no problem {name}/down: it has {key}" in run("silence", f"{name}/down").err
     assert run("silence", key, "--for", "30d", "-m", "until the audit").status == 0
     assert ", silenced)" in run("status", name).out
     assert "“until the audit”" in run("history", name).out

@@ -1,4 +1,4 @@
-"""Tests for the dashboard in a real browser, including buttons that move the floating IP.
+"""Tests for the dashboard in a real browser, including the demo's fault panel.
 
 `python -m tests.support.screenshots` saves screenshots of the dashboard.
 """
@@ -16,6 +16,7 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlencode
 
 import pytest
 from eip_contract.envelope import build_event_source
@@ -95,7 +96,7 @@ def fits_window(browser: Chrome) -> bool:
     return bool(browser.execute_script(script))
 
 
-@pytest.fixture(scope="class")
+@pytest.fixture(scope="module")
 def demo() -> Iterator[str]:
     """Start the demo as `make demo ARGS=--serve` does, and yield the URL of its page."""
     # The demo does not use pytest's temporary directory, whose path is too long for the agents'
@@ -118,75 +119,41 @@ def demo() -> Iterator[str]:
 
 def active_node(browser: Chrome) -> tuple[str, str]:
     """Return the names of the active node and the standby node."""
-    match = eventually(lambda: re.search(r"203\.0\.113\.1 is on (n[12])", text(browser)))
+    match = eventually(lambda: re.search(r"203\.0\.113\.1\s+(n[12])\s+yes", text(browser)))
     return match[1], {"n1": "n2", "n2": "n1"}[match[1]]
 
 
-class TestDemo:
-    """Tests that share one running demo. Each test leaves the demo's cluster healthy."""
+def test_demo_shows_a_failover_after_the_active_node_is_powered_off(
+    demo: str, browser: Chrome
+) -> None:
+    browser.set_window_size(*DESKTOP)
+    browser.get(demo)
+    wait_for_text(browser, "a standby node is ready")
+    active, standby = active_node(browser)
+    press(browser, f"Power off {active}")
+    eventually(lambda: active_node(browser)[0] == standby)
+    wait_for_text(browser, f"Power on {active}", f"{active} stopped reporting")
+    press(browser, f"Power on {active}")
+    wait_for_text(browser, "a standby node is ready", f"Power off {active}")
 
-    def test_switchover_button_works_by_keyboard_and_keeps_focus_after_refresh(
-        self, demo: str, browser: Chrome
-    ) -> None:
-        browser.get(demo)
-        active, standby = active_node(browser)
-        wait_for_text(browser, f"Switch over to {standby}")
-        focused_text_script = "return document.activeElement.textContent"
 
-        def tab_reaches_button() -> bool:
-            ActionChains(browser).send_keys(Keys.TAB).perform()
-            return bool(browser.execute_script(focused_text_script) == f"Switch over to {standby}")
+def test_link_works_by_keyboard_and_keeps_focus_and_theme(demo: str, browser: Chrome) -> None:
+    query = urlencode({"theme": "dark", "call": '{"cluster": "web"}'})
+    browser.get(f"{demo}?{query}")
+    label, focused_text_script = "← All clusters", "return document.activeElement.textContent"
 
-        eventually(tab_reaches_button)
-        before = browser.find_element(By.CSS_SELECTOR, ".eip")
-        eventually(lambda: before != browser.find_element(By.CSS_SELECTOR, ".eip"))
-        assert browser.execute_script(focused_text_script) == f"Switch over to {standby}"
-        ActionChains(browser).send_keys(Keys.ENTER).perform()
-        wait_for_text(browser, f"Switch over to {standby}?", f"eip runs on {active}")
+    def tab_reaches_link() -> bool:
+        ActionChains(browser).send_keys(Keys.TAB).perform()
+        return bool(browser.execute_script(focused_text_script) == label)
 
-    def test_confirmation_keeps_dark_theme_and_has_touch_sized_buttons(
-        self, demo: str, browser: Chrome
-    ) -> None:
-        browser.set_window_size(*PHONE)
-        browser.get(f"{demo}?theme=dark")
-        _, standby = active_node(browser)
-        press(browser, f"Switch over to {standby}")
-        wait_for_text(browser, "connections will drop")
-        assert browser.execute_script(BACKGROUND_COLOR_SCRIPT) == "rgb(15, 27, 42)"
-        no, yes = browser.find_elements(By.TAG_NAME, "button")
-        assert (no.text, yes.text) == ("No", "Yes")
-        assert no.size == yes.size
-        assert no.size["height"] >= 44
-        assert fits_window(browser)
-
-    def test_buttons_switch_over_and_power_off_a_node(self, demo: str, browser: Chrome) -> None:
-        browser.set_window_size(*DESKTOP)
-        browser.get(demo)
-        wait_for_text(browser, "Failover: ready")
-        active, standby = active_node(browser)
-
-        press(browser, f"Switch over to {standby}")
-        wait_for_text(browser, f"Switch over to {standby}?", f"eip runs on {active}")
-        press(browser, "No")
-        wait_for_text(browser, f"203.0.113.1 is on {active}")
-        press(browser, f"Switch over to {standby}")
-        press(browser, "Yes")
-        wait_for_text(browser, '"outcome": "accepted"')
-        press(browser, "Back")
-        # Pacemaker moves the service, the failover request ends, and a failback is possible.
-        wait_for_text(
-            browser, f"203.0.113.1 is on {standby}", "Failover: ready", "switchover requested"
-        )
-
-        press(browser, f"Power off {standby}")
-        wait_for_text(
-            browser,
-            f"203.0.113.1 is on {active}",
-            f"Power on {standby}",
-            f"Reason: {standby} stopped reporting",
-        )
-        press(browser, f"Power on {standby}")
-        wait_for_text(browser, "Failover: ready", f"Power off {standby}")
+    eventually(tab_reaches_link)
+    before = browser.find_element(By.CSS_SELECTOR, ".eip")
+    eventually(lambda: before != browser.find_element(By.CSS_SELECTOR, ".eip"))
+    assert browser.execute_script(focused_text_script) == label
+    ActionChains(browser).send_keys(Keys.ENTER).perform()
+    eventually(lambda: label not in text(browser))
+    wait_for_text(browser, "Recent history")
+    assert browser.execute_script(BACKGROUND_COLOR_SCRIPT) == "rgb(15, 27, 42)"
 
 
 @pytest.mark.parametrize("size", [PHONE, DESKTOP], ids=["phone", "desk"])
@@ -200,14 +167,9 @@ def test_pages_fit_window_and_unhealthy_clusters_are_visible_without_scrolling(
         show(browser, clusters, tmp_path, size=size, theme=theme, cluster=name)
         assert fits_window(browser), name
         if name == "":
-            last = browser.find_elements(By.CSS_SELECTOR, ".warn.state, .bad.state")[-1]
+            last = browser.find_elements(By.CSS_SELECTOR, "td .warn.state, td .bad.state")[-1]
             assert last.text == "at risk"
             assert last.rect["y"] < size[1]
-            summary = browser.find_element(By.TAG_NAME, "summary")
-            assert summary.rect["y"] < size[1]
-            assert not browser.find_element(By.CSS_SELECTOR, "details table").is_displayed()
-            summary.click()
-            assert browser.find_element(By.CSS_SELECTOR, "details table").is_displayed()
 
 
 def test_markup_from_node_is_shown_as_text_in_browser(browser: Chrome, tmp_path: Path) -> None:

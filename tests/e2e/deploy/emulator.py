@@ -30,7 +30,7 @@ from tools.lab.deployment import find_free_port
 REGION = "eu-central-1"
 SAM = ROOT / ".venv-sam/bin/sam"
 MINISTACK = ROOT / ".venv-e2e/bin/ministack"
-UNSUPPORTED_ALARMS = ("ArbitrationErrorsAlarm", "ThrottledAlarm", "EventsDroppedAlarm")
+UNSUPPORTED_ALARMS = ("ArbiterAlarm",)
 """MiniStack does not support metric math in alarms, and omits the bus from a rule's `Ref`."""
 _READY_SECONDS = 90.0
 _SAM_SECONDS = 400.0

@@ -42,10 +42,13 @@ def test_every_tag_is_documented() -> None:
 
 def test_every_custom_metric_with_an_alarm_is_documented() -> None:
     with_alarm = {
-        alarm["MetricName"]
+        metric["MetricName"]
         for alarm in api.ALARMS.values()
-        if "EipArbiter/" in str(alarm.get("Namespace"))
+        for query in alarm.get("Metrics", [{}])
+        for metric in [query.get("MetricStat", {}).get("Metric", alarm)]
+        if "EipArbiter/" in str(metric.get("Namespace"))
     }
     without_alarm = {"Down", "AtRisk", "Moves", "MoveFailed", "MoveTime", "SplitBrain"}
+    without_alarm.add("RejectedReports")
     documented = list_documented_names(api.render_page(), "CloudWatch metrics")
     assert documented == with_alarm | without_alarm

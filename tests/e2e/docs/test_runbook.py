@@ -5,9 +5,10 @@ from __future__ import annotations
 import re
 
 import pytest
-from eip_arbiter.health.models import PROBLEM_KINDS
+from eip_arbiter.health.problems import TABLE
 
 from tests import ROOT
+from tests.e2e.docs.alert_examples import generate_examples
 from tests.support.alert_receivers import SAMPLES
 from tools.docs import api
 
@@ -22,23 +23,47 @@ MESSAGE_SOURCES = (
 )
 
 
-def parse_sections(text: str) -> list[tuple[str, list[str]]]:
-    """Return the anchor of each section and the labels of its parts, sorted by anchor."""
+def parse_sections(text: str) -> list[tuple[str, str]]:
+    """Return the anchor and the text of each section, in the order of the page."""
     sections = (section.partition("\n") for section in re.split(r"\n##+ ", text)[1:])
-    return sorted(
-        (title.lower().replace(" ", "-"), re.findall(r"(?m)^\*\*(\w+)\.\*\*", body))
-        for title, _, body in sections
-    )
+    return [(title.lower().replace(" ", "-"), body) for title, _, body in sections]
 
 
-def test_each_alert_kind_has_exactly_one_complete_section() -> None:
-    # A move and an outage of the arbiter also notify operators, but are not cluster problems.
-    kinds = sorted([*PROBLEM_KINDS, "address-moved", "arbiter-unreachable"])
-    assert parse_sections(ALERT_SECTIONS) == [(kind, [*PARTS, "Verification"]) for kind in kinds]
+def list_parts(text: str) -> list[tuple[str, list[str]]]:
+    """Return the anchor of each section and the labels of its parts."""
+    return [
+        (anchor, re.findall(r"(?m)^\*\*(\w+)\.\*\*", body)) for anchor, body in parse_sections(text)
+    ]
+
+
+def test_each_problem_has_one_complete_section_in_the_order_of_the_table() -> None:
+    others = ["address-moved", "several-clusters", "arbiter-unreachable"]
+    anchors = [row.name for row in TABLE] + others
+    parts = ["Meaning", "Diagnosis", "Mitigation"]
+    assert list_parts(ALERT_SECTIONS) == [(anchor, parts) for anchor in anchors]
+
+
+def test_each_section_starts_with_the_alert_exactly_as_it_arrives() -> None:
+    shown = {
+        anchor: match[1]
+        for anchor, body in parse_sections(ALERT_SECTIONS)
+        if (match := re.match(r"(?s)\n```text\n(.*?)```", body))
+    }
+    assert shown == generate_examples()
+
+
+def test_monitoring_page_has_the_severity_and_grace_period_of_each_problem() -> None:
+    page = (ROOT / "docs/monitoring.md").read_text()
+    documented = {
+        name: (severity, int(seconds) * 1000 if seconds else None)
+        for names, severity, seconds in re.findall(r"(?m)^\| (`.*`) \| `(\w+)` \| (\d*)", page)
+        for name in re.findall(r"`(.+?)`", names)
+    }
+    assert documented == {row.name: (row.severity, row.grace_ms) for row in TABLE}
 
 
 def test_each_alarm_has_exactly_one_complete_section() -> None:
-    assert parse_sections(ALARM_SECTIONS) == sorted((name.lower(), PARTS) for name in ALARMS)
+    assert sorted(list_parts(ALARM_SECTIONS)) == sorted((name.lower(), PARTS) for name in ALARMS)
 
 
 @pytest.mark.parametrize("name", ALARMS)

@@ -1,4 +1,4 @@
-"""Decisions, problems, remediations and alerts do not depend on the text of any message.
+"""Decisions, problems and alerts do not depend on the text of any message.
 
 Each test compares the structured results of a normal run with those of a run with noise. It also
 checks that the results vary between situations and that the noise reached the relevant records.
@@ -120,9 +120,9 @@ def compute_problems() -> dict[str, Any]:
     return results
 
 
-def test_problems_and_remediations_are_unchanged_by_noise(noise: Noise) -> None:
+def test_problems_and_commands_are_unchanged_by_noise(noise: Noise) -> None:
     commands = {each for found, *_ in get_baseline(compute_problems).values() for each in found}
-    assert {"eip-arbiter failover web --to n2 --force", "eip-arbiter doctor web"} <= commands
+    assert {"eip-arbiter status web", "eip-arbiter doctor web"} <= commands
     assert_unchanged(compute_problems, noise, "LastReport", "Problem")
 
 
@@ -134,11 +134,11 @@ def compute_alerts() -> dict[str, Any]:
     }
     results: dict[str, Any] = {}
     for first, before in clusters.items():
-        alerts, opened = update_alerts(before, CheckResult(), NOW + 200_000)
+        alerts, opened = update_alerts(before, {}, NOW + 200_000)
         stored = decode_check_result(encode_check_result(CheckResult(alerts=alerts)), {})
         results[first] = None, strip_text(opened)
         for second, after in clusters.items():
-            alerts, events = update_alerts(after, stored, NOW + 260_000)
+            alerts, events = update_alerts(after, stored.alerts, NOW + 260_000)
             kinds = tuple(event.detail_type for event in events)
             results[f"{first} -> {second}"] = kinds, strip_text((events, alerts))
     return results

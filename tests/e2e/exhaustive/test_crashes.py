@@ -72,7 +72,8 @@ def drifted_address(cluster: Cluster, local: LocalArbiter) -> Step:
     local.settle_on_n1(cluster)
     cluster.world.associate("n2")
     report = cluster.runs("n1", public_ips=())
-    return lambda: local.deliver(report, after_seconds=65)
+    local.wait_while_reporting(cluster, report.instance_id, 65)
+    return lambda: local.deliver(report)
 
 
 def split_brain(cluster: Cluster, local: LocalArbiter) -> Step:

@@ -39,9 +39,7 @@ REQUESTS = st.fixed_dictionaries(
         "request": st.sampled_from(["ops-1", "ops-2", "", 7]),
         "by": st.sampled_from(["alice", "", "x" * 121, "a\nb", None]),
         "reason": st.sampled_from(["a drill", "", 7]),
-        "problem": st.sampled_from(
-            ["web/eip/down", "other/eip/down", "web/../x", "x" * 2000, "", 7]
-        ),
+        "problem": st.sampled_from(["web/down", "other/down", "web/../x", "x" * 2000, "", 7]),
         "end": st.sampled_from([True, False, "yes"]),
         "dryrun": st.booleans(),
     },

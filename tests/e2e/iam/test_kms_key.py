@@ -71,9 +71,9 @@ def test_each_service_needs_its_statement_and_may_act_only_for_this_account() ->
 def test_functions_and_operators_may_use_key_only_via_services(aws: AwsEmulator) -> None:
     resources, key_policy = aws.stack.resources, load_key_policy()
     services = {
-        "ArbitrationRole": ["logs", "sns", "sqs"],
+        "ArbitrationRole": ["logs", "sqs"],
         "ReconcilerRole": ["logs", "sns"],
-        "ApiRole": ["logs", "sns"],
+        "ApiRole": ["logs"],
         "DashboardRole": ["logs"],
         "ReadOnlyApiRole": ["logs"],
         "ReadOnlyPolicy": ["logs"],
@@ -89,6 +89,7 @@ def test_functions_and_operators_may_use_key_only_via_services(aws: AwsEmulator)
     allowed, denied = [], [build_check("NodePolicy", "kms:Decrypt", "logs")]
     for owner, names in services.items():
         allowed += [build_check(owner, action, name) for name in names for action in ACTIONS]
+        denied += [] if "sns" in names else [build_check(owner, "kms:Decrypt", "sns")]
         denied += [
             build_check(owner, "kms:Decrypt", ""),
             build_check(owner, "kms:Decrypt", "s3"),
@@ -105,6 +106,7 @@ def test_failover_works_without_access_to_key_but_its_email_fails(
     cluster.send(cluster.claims("n1", lost=()))
     cluster.send(cluster.runs("n1"))
     cluster.send(cluster.stands_by("n2"))
+    aws.invoke("Reconciler", {})
     for role, policies in aws.context.policies.items():
         monkeypatch.setitem(aws.context.policies, role, [p for p in policies if KEY not in str(p)])
     since = aws.journal.now()
@@ -112,6 +114,7 @@ def test_failover_works_without_access_to_key_but_its_email_fails(
     cluster.send(cluster.report("n1"))
     cluster.send(cluster.claims("n2", lost=()))
     cluster.send(cluster.runs("n2"))
+    aws.invoke("Reconciler", {})
 
     assert aws.journal.moves()[-1].to_instance == cluster.instance("n2")
     errors = {call.outcome for call in aws.journal.calls(since=since) if call.service == "sns"}

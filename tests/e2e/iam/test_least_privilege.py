@@ -124,6 +124,7 @@ def run_all_operations(aws: AwsEmulator, cluster: Cluster) -> None:
     time.sleep(max(0.0, cluster.address.deadline_ms / 1000 - time.time()))
     assert cluster.call_api("failover", target="n1", request_id="ops-2")["outcome"] == "accepted"
     assert cluster.world.holder() == "n1"
+    aws.invoke("Reconciler", {})  # This run emails the moves.
     aws.set_instance_state(cluster.instance("n2"), "stopped")
     cluster.invocations.wait(lambda event: event.get("source") == "aws.ec2", count=2)
 
@@ -171,7 +172,6 @@ RARELY_USED = {
     ("Reconciler", "ec2:DisassociateAddress"): "the same, if no node reports",
     ("Api", "ec2:DisassociateAddress"): "the same, after an operator's command",
     ("Reconciler", "dynamodb:UpdateItem"): "rule R031 commits and confirms a move",
-    ("Reconciler", "sns:Publish"): "a problem lasts long enough for an alert",
 }
 
 

@@ -63,15 +63,11 @@ def collect_texts(aws: AwsEmulator) -> dict[str, str]:
 
 
 def find_resource_arn(aws: AwsEmulator, service: str, arguments: list[str]) -> str:
-    """Return the ARN that a command accesses. A log group or queue must exist in the stack."""
+    """Return the ARN that a command accesses. A log group must exist in the stack."""
     if service == "logs":
         name = arguments[0].format(aws.context.name)
         assert name in {r.properties.get("LogGroupName") for r in aws.stack.resources.values()}
         return aws.context.arn("logs", f"log-group:{name}:*")
-    if service == "sqs":
-        url = arguments[arguments.index("--queue-url") + 1]
-        response = aws.client("sqs").get_queue_attributes(QueueUrl=url, AttributeNames=["QueueArn"])
-        return str(response["Attributes"]["QueueArn"])
     return "*"
 
 
@@ -91,9 +87,8 @@ def test_operator_policy_allows_each_printed_command_or_text_names_permission(
             default = f"{service}:{operation.title().replace('-', '')}"
             actions = ACTIONS.get(f"{service} {operation}", [default])
             requests += [(location, Request(action, arn)) for action in actions]
-    # The search must find commands in an alarm, a page, an f-string and a code block.
+    # The search must find commands in a page, an f-string and a code block.
     assert {request.action for _, request in requests} >= {
-        "sqs:ReceiveMessage",
         "lambda:InvokeFunction",
         "ec2:StartInstances",
         "ec2:ReplaceRoute",

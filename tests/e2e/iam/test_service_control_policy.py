@@ -76,7 +76,7 @@ def test_scp_allows_nodes_operators_deployments_and_rules(aws: AwsEmulator, scp:
     checks = [
         (node, build_request(aws, OTHER, INVOKE_URL, "ArbitrationUrgent", **signed)),
         (node, build_request(aws, OTHER, INVOKE, "ArbitrationUrgent", **via_url)),
-        # The console invokes the dashboard's widget and its buttons with the viewer's credentials.
+        # The console invokes the dashboard's widget with the viewer's credentials.
         *((operator, build_request(aws, OPERATOR, INVOKE, name)) for name in ("Api", "Dashboard")),
         *(
             (reader, build_request(aws, READER, INVOKE, name))

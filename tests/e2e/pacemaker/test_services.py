@@ -262,8 +262,8 @@ def test_mode_shows_only_what_an_operator_wants(cluster: OfflineCluster, case: s
 @pytest.mark.parametrize(
     ("app", "history", "expected"),
     [
-        (APP, op_history("app", rc=1), (Failure("app", 2, is_start=True),)),
-        (APP, "", (Failure("app", 2),)),
+        (APP, op_history("app", rc=1), (Failure("app", 2, True, 1700000009, 1700000000.001, 30),)),
+        (APP, "", (Failure("app", 2, False, 1700000009, 0, 30),)),
         (primitive("app", "target-role=Stopped"), op_history("app", rc=1), ()),
     ],
     ids=["failed start", "fail count without a failed operation", "disabled part"],
@@ -271,7 +271,11 @@ def test_mode_shows_only_what_an_operator_wants(cluster: OfflineCluster, case: s
 def test_failures_are_listed_by_node(
     cluster: OfflineCluster, app: str, history: str, expected: tuple[Failure, ...]
 ) -> None:
-    cluster.load(build(group(EIP, app), n2=history, transient={"n2": "fail-count-app#start_0=2"}))
+    attributes = (
+        "fail-count-app#start_0=2 last-failure-app#start_0=1700000009 "
+        "last-failure-app#monitor_10000=1700000001 last-failure-app2#start_0=1800000000"
+    )
+    cluster.load(build(group(EIP, app), n2=history, transient={"n2": attributes}))
     assert cluster.read_service().failures == {"n1": (), "n2": expected}
 
 

@@ -22,7 +22,7 @@ from tests.simulation.episodes import run_episode
 from tests.simulation.faults import Fault
 from tests.simulation.model import clock
 from tests.simulation.model.pacemaker import Options
-from tests.simulation.plans import Plan
+from tests.simulation.plans import OUTAGE_SECONDS, Plan
 from tests.simulation.test_witness import FAILED_START
 from tests.simulation.world import open_world
 
@@ -99,7 +99,8 @@ def forget_move(record_arrival: Any) -> Any:
 
 
 STANDBY, PARTITION = (Fault("standby_mode", seconds=20),), (Fault("partition", seconds=20),)
-SWITCHOVER, OUTAGE = (Fault("switchover", seconds=20, node=1),), (Fault("ban_everywhere"),)
+SWITCHOVER = (Fault("switchover", seconds=20, node=1),)
+OUTAGE = (Fault("ban_everywhere", seconds=OUTAGE_SECONDS),)
 
 Defect = tuple[dict[str, Patch], tuple[Fault, ...], set[Check]]
 """The patches of a defect, the faults that reveal it, and the checks that must then fail."""
@@ -217,14 +218,14 @@ DEFECTS: dict[str, Defect] = {
     "outages are not detected": (
         {
             "eip_arbiter.health.checker.ClusterHealth.severity": lambda _: None,
-            "eip_arbiter.reconciler.delivery.AlertSender.save_and_send": returning(None),
+            "eip_arbiter.reconciler.delivery.Delivery.deliver": returning(None),
         },
         OUTAGE,
         {Check.STATUS_SHOWS_OUTAGE, Check.DOWN_ALERT_IN_TIME},
     ),
     "a running service counts as down": (
         {"eip_arbiter.health.outages._find_service_outage": returning(Outage("planted", 0))},
-        (Fault("clock_step", seconds=40),),
+        (Fault("clock_step", seconds=100),),
         {Check.NO_FALSE_DOWN},
     ),
     "notifications are repeated": (

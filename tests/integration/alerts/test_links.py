@@ -7,9 +7,10 @@ import re
 from pathlib import Path
 
 import pytest
-from eip_arbiter.aws.notifier import format_email
+from eip_arbiter.arbitration.notifications import Notification
+from eip_arbiter.aws.mailer import format_email
 from eip_arbiter.config import read_settings
-from eip_arbiter.health.models import PROBLEM_KINDS
+from eip_arbiter.health.problems import TABLE
 
 from tests.integration.template.translated import EVENTS, SECTIONS
 from tests.support.alert_receivers import ROOT, SAMPLES, render_payloads
@@ -21,6 +22,7 @@ TEMPLATE = ROOT / "template.yaml"
 RUNBOOK_URL_PARAMETER = translate(TEMPLATE).template["Parameters"]["RunbookUrl"]
 LONGEST_URL = "https://wiki.example/".ljust(RUNBOOK_URL_PARAMETER["MaxLength"], "x")
 STACK_NAME = "eip-arbiter"
+ALERTED_KINDS = [row.name for row in TABLE if row.grace_ms is not None]
 
 
 def with_longest_names(text: str) -> str:
@@ -49,9 +51,11 @@ def test_each_message_links_only_to_dashboard_and_one_runbook_section(
     for path in (EVENTS / "notifications").glob("[ap]*.json"):
         event = json.loads(path.read_text())
         is_move = event["detail-type"] == "Address Moved"
-        for section in [event["detail"]["runbook"]] if is_move else PROBLEM_KINDS:
+        for section in [event["detail"]["runbook"]] if is_move else ALERTED_KINDS:
             event["detail"]["runbook"] = section
-            texts.append(format_email(event["detail-type"], event["detail"], settings))
+            changes = {"web": [Notification(event["detail-type"], event["detail"])]}
+            _subject, body = format_email(changes, [], settings)
+            texts.append(body)
             for sample in SAMPLES:
                 sent = render_payloads(sample, event, BusName=outputs["BusName"], **parameters)
                 texts += [json.dumps(s) for s in sent if s.get("event_action") != "resolve"]

@@ -20,9 +20,10 @@ from tools.lab.emulator.cloud import AwsEmulator
 
 class TestDoctor:
     def find_failed_checks(self, local: LocalArbiter, cluster: Cluster) -> dict[str, str]:
-        """Run `doctor` and return the message of each failed check, keyed by check name."""
+        """Run `doctor` and return the message of each problem and failed check, keyed by name."""
         response = local.query("doctor", cluster)
         failed = {c["check"]: c["message"] for c in response["checks"] if not c["ok"]}
+        failed |= {p["kind"]: f"{p['message']} {p['details']}" for p in response["problems"]}
         assert response["outcome"] == ("problems" if failed else "ok")
         assert all(message in response["message"] for message in failed.values())
         return failed
@@ -67,7 +68,7 @@ class TestDoctor:
         )
         assert (
             "an EC2 dry run failed with UnauthorizedOperation"
-            in self.find_failed_checks(local, cluster)["node"]
+            in self.find_failed_checks(local, cluster)["move-refused"]
         )
 
     def test_reports_an_address_that_was_moved_outside_the_arbiter(
@@ -113,6 +114,20 @@ class TestDoctor:
         assert response["outcome"] == "ok"
         expected = "n3 is not eligible: Pacemaker would not run eip on n3."
         assert expected in [check["message"] for check in response["checks"]]
+
+    def test_problem_is_the_same_as_in_status_and_is_not_repeated_as_a_passed_check(
+        self, new_cluster: Callable[..., Cluster], local: LocalArbiter
+    ) -> None:
+        cluster = new_cluster(3)
+        local.settle_on_n1(cluster)
+        local.wait(60)
+        local.deliver(cluster.runs("n1"))
+        local.deliver(cluster.stands_by("n2"))
+        response = local.query("doctor", cluster)
+        assert response["problems"] == local.query("status", cluster)["problems"]
+        assert [problem["kind"] for problem in response["problems"]] == ["not-reporting"]
+        standby = [each["message"] for each in response["checks"] if each["check"] == "standby"]
+        assert [message.split()[0] for message in standby] == ["n2"]
 
 
 class TestWithoutEc2:

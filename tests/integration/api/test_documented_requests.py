@@ -8,6 +8,7 @@ from typing import Any
 
 from tests import ROOT
 from tests.support.cluster_driver import Cluster
+from tools.lab.mailbox import Mailbox
 
 PAGE = ROOT / "docs/reference/api-and-metrics.md"
 
@@ -27,6 +28,7 @@ def test_documented_responses_match_the_actual_responses(cluster: Cluster) -> No
     documents = [json.loads(block) for block in blocks]
     requests, expected_responses = documents[::2], documents[1::2]
     assert len(requests) == len(expected_responses) >= 7
+    Mailbox(cluster.aws)  # `doctor` warns about a topic without a subscription.
     cluster.settle_on_n1()
     cluster.send(cluster.runs("n1", for_ms=0))
     cluster.send(cluster.stands_by("n2"))

@@ -17,7 +17,7 @@ from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
 
 NAMES = [f"c{number:03d}" for number in range(300)]
-UNREADABLE = "The state of {} cannot be read. Reason: "
+UNREADABLE = "{} is at risk: its state cannot be read. Reason: "
 
 
 def remove_holder(item: Item) -> None:
@@ -165,7 +165,7 @@ def test_pending_request_is_listed_as_in_status(healthy_cluster: Cluster) -> Non
     assert summary["addresses"][0]["request"]["id"] == "ops-1"
     assert summary["problems"] == [{**problem, "since_ms": ANY} for problem in status["problems"]]
     (request_problem,) = format_problems(summary)
-    assert request_problem.startswith(f"{healthy_cluster.id}: the service is being moved to n2")
+    assert "An operator has requested a move to n2" in request_problem
 
 
 @pytest.mark.parametrize("limit", [0, 10_001, "all", True])

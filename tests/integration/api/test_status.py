@@ -32,7 +32,7 @@ def test_status_of_a_healthy_cluster_shows_addresses_nodes_and_current_rule(
     assert (n1["resources"], n2["resources"]) == ({"eip": "started"}, {"eip": "stopped"})
     assert n1["report"] == f"1.{cluster.seqs['n1']}"
     assert 0 <= n1["report_age_ms"] < 60_000
-    assert [call.operation for call in cluster.calls(since, "Api")] == ["GetItem"] * 3
+    assert [call.operation for call in cluster.calls(since, "Api")] == ["GetItem"] * 2
     assert cluster.table() == before
 
 
@@ -76,14 +76,14 @@ def test_status_starts_with_the_problems_and_shows_when_they_began(
     local.wait(60)
     local.deliver(cluster.runs("n1", state="stopped", for_ms=30_000))
     status = local.call_api({"action": "status", "cluster": cluster.id})
-    down, silent = status["problems"]
+    down, *others = status["problems"]
     assert (status["severity"], status["state"]) == ("critical", "down")
     assert status["message"] == (
         f"DOWN: no node is serving {cluster.id} ({cluster.public_ip}). "
-        "n1 is not running eip. n2 stopped reporting 65 s ago."
+        "eip is stopped on n1. n2 stopped reporting 65 s ago."
     )
     assert local.now_ms - down["since_ms"] == 30_100
-    assert (silent["subject"], silent["cause"]) == (cluster.instance("n2"), down["key"])
+    assert (down["key"], others) == (f"{cluster.id}/down", [])
 
 
 def test_node_lost_by_a_peer_is_silent_before_its_report_deadline(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
@@ -10,6 +11,7 @@ import pytest
 from eip_arbiter.api.requests import RefusedError, find_address
 from eip_contract.validation import format_untrusted
 
+from tests import ROOT
 from tests.support.builders import address, snapshot
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import assert_refused
@@ -74,11 +76,18 @@ def test_action_refuses_unknown_fields(
     assert shared_cluster.table() == before
 
 
-def test_widget_context_from_a_dashboard_button_is_accepted(cluster: Cluster) -> None:
+def test_every_action_refuses_a_call_from_a_dashboard_widget(cluster: Cluster) -> None:
+    """The editor of a dashboard chooses a widget's request, but it runs as the viewer."""
     cluster.settle_on_n1()
-    context = {"dashboardName": "eip-arbiter", "theme": "dark"}
-    response = cluster.call_api("failover", target="n2", dry_run=True, widgetContext=context)
-    assert response["outcome"] == "would-move"
+    before = cluster.table()
+    samples = [json.loads(path.read_text()) for path in (ROOT / "events/invoke").glob("*.json")]
+    assert {sample["action"] for sample in samples} == set(ACTIONS.split(", "))
+    for sample in samples:
+        params = sample | ({"cluster": cluster.id} if "cluster" in sample else {})
+        event = {**params, "widgetContext": {"dashboardName": "any", "params": params}}
+        reason = assert_refused(cluster.aws.invoke("Api", event).result)
+        assert "does not accept 'widgetContext'" in reason
+    assert cluster.table() == before
 
 
 @pytest.mark.parametrize(

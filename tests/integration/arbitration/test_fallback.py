@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 from eip_arbiter.arbitration.notifications import ADDRESS_MOVED, PROBLEM_OPENED, Notification
 from eip_arbiter.decision.models import Phase
-from eip_arbiter.reconciler.delivery import AlertSender
 from eip_arbiter.text import format_time, format_timestamp
 from eip_contract.report import NodeReport, Suspect
 
@@ -61,10 +60,9 @@ class Web(LocalReconciler):
         return replace(report, suspects=(Suspect(peer, 20_000),) if alone else ())
 
     def deliver(self, report: NodeReport, after_seconds: float = 0.2, delay_ms: int = 0) -> None:
-        """Handle a report as the arbitration function does, including the check for outages."""
+        """Handle a report that was in transit for `delay_ms`."""
         self.local.wait(after_seconds)
-        state = self.local.arbiter.on_report(report, self.local.now_ms - delay_ms)
-        AlertSender(self.local.arbiter, self.local.fleet).check_outages(state, "")
+        self.local.arbiter.on_report(report, self.local.now_ms - delay_ms)
 
     def run_while(self, action: Callable[[], None]) -> None:
         """Run the reconciler, and call `action` if the reconciler waits for reports."""
@@ -256,7 +254,8 @@ def test_move_of_an_unconfirmed_instance_is_ignored(cluster: Cluster, local: Loc
 def test_holder_that_invents_moves_causes_only_one_email(web: Web) -> None:
     for _ in range(3):
         web.deliver(web.report("n1", "started", fallback_moved_at_ms=web.local.now_ms))
-    assert [each.detail.get("quiet") for each in web.list_sent(ADDRESS_MOVED)] == [None, True, True]
+    web.run_once(1)
+    assert [each.detail_type for each in web.mailer.records] == [ADDRESS_MOVED]
 
 
 # The order of events when the arbiter returns.
@@ -267,20 +266,20 @@ def test_holder_that_invents_moves_causes_only_one_email(web: Web) -> None:
 @pytest.mark.parametrize("old_holder", ["partitioned", "stopped"])
 def test_return_causes_no_move_and_no_alert(web: Web, order: list[str], old_holder: str) -> None:
     web.use_fallback("n2")
-    actors = [*order, "reconciler"]
 
-    def act() -> None:
-        actor = actors.pop(0)
-        if actor == "reconciler":
-            web.run_while(act)
-        elif old_holder == "partitioned":
-            web.deliver(web.report(actor, "started", alone=True), 1)
+    def report(*nodes: str) -> None:
+        for node in nodes:
+            if old_holder == "partitioned":
+                web.deliver(web.report(node, "started", alone=True), 1)
+            else:
+                state = "started" if node == "n2" else "stopped"
+                web.deliver(web.report(node, state, active_on=("n2",)), 5)
+
+    for actor in (*order, "reconciler"):
+        if actor == "reconciler":  # Each live node reports while the reconciler waits.
+            web.run_while(lambda: report(*(node for node in order if node != "reconciler")))
         else:
-            state = "started" if actor == "n2" else "stopped"
-            web.deliver(web.report(actor, state, active_on=("n2",)), 9)
-
-    while actors:
-        act()
+            report(actor)
     web.assert_adopted_on_n2()
 
 
@@ -307,12 +306,11 @@ def test_return_without_a_move_causes_no_alert(web: Web, order: list[str]) -> No
     assert web.notifier.kinds == []
 
 
-def test_outage_that_continues_after_the_return_is_alerted_after_its_grace_period(web: Web) -> None:
+def test_outage_that_continues_after_the_return_is_alerted_by_the_next_run(web: Web) -> None:
     web.local.wait(100)
     for seconds in (0, 7, 7.9):
         web.deliver(web.report("n2", "stopped", alone=True), seconds)
-    assert web.notifier.kinds == []
-    web.deliver(web.report("n2", "stopped", alone=True), 0.1)
+    web.run_once(0)
     assert web.notifier.kinds == [PROBLEM_OPENED]
 
 
@@ -358,6 +356,7 @@ def test_backlog_from_before_the_move_does_not_repeat_it(web: Web) -> None:
 @both_kinds
 def test_ip_is_moved_back_if_the_mover_never_reports(web: Web) -> None:
     web.use_fallback("n2")
+    web.reconciler = replace(web.reconciler, sleep=lambda _: None)
     for seconds, expected in ((0, "n2"), (11, "n2"), (1, "n1")):
         web.deliver(web.report("n1", "started", alone=True), seconds)
         web.run_once(0)
@@ -403,7 +402,7 @@ def test_cluster_is_at_risk_while_the_fallback_of_a_node_might_fail(
     status = web.local.query("status", web.cluster)
     (problem,) = status["problems"]
     assert status["state"] == status["fallback"]["state"] == "at_risk"
-    assert (problem["kind"], problem["command"]) == ("fallback", "eip-agent doctor")
+    assert problem["kind"] == "configuration"
     assert text in problem["details"]
     web.deliver(web.report("n2", "stopped"))
     assert web.local.query("status", web.cluster)["state"] == "ok"

@@ -120,7 +120,7 @@ def test_report_is_rejected_if_the_caller_is_not_the_node(cluster: Cluster, prin
         call_url(cluster, forged.to_detail(), principal)
     assert raised.value.kind == "refused"
     assert cluster.table() == before
-    assert ("RejectedReports", "Stack", "eip-arbiter", 1) in metrics(last_invocation(cluster))
+    assert ("RejectedReports", "Reason", "identity", 1) in metrics(last_invocation(cluster))
 
 
 @pytest.mark.parametrize(

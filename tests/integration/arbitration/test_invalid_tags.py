@@ -93,9 +93,9 @@ class TestAddressTags:
             local_reconciler.run_once(1)
         assert cluster.address == before
         assert f"tag eip-arbiter:private-ip-index is '{value}'" in local_reconciler.problems
-        assert [event.detail["kind"] for event in local_reconciler.notifier.records] == ["tags"], (
-            "Expected an alert"
-        )
+        assert [event.detail["kind"] for event in local_reconciler.notifier.records] == [
+            "configuration"
+        ], "Expected an alert"
         assert "not an integer from 0 to 999999" in doctor_problems(local_reconciler.local, cluster)
         tag(ec2, allocation_id(cluster), "private-ip-index", "0")
         local_reconciler.send_heartbeats()
@@ -156,7 +156,7 @@ class TestNodeTags:
         )
         assert expected in str(local_reconciler.local.telemetry)
         assert expected in node(cluster, "n2").tag_errors
-        prefix = "n2 has an invalid tag. Tag eip-arbiter:interface is"
+        prefix = "n2 has an invalid tag: tag eip-arbiter:interface is"
         assert f"{prefix} {expected}" in doctor_problems(local_reconciler.local, cluster)
         item = aws.client("dynamodb", "inspector").get_item(
             TableName=cluster.table_name,

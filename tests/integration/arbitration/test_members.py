@@ -65,8 +65,10 @@ def test_unverified_instance_causes_one_alert_and_stays_in_the_doctor_output(
         n3_claims(cluster, local, 2)
         local_reconciler.run_once(1)
     (alert,) = [item.detail for item in local_reconciler.notifier.records]
-    assert alert["key"] == f"{cluster.id}/{cluster.instance('n3')}/unverified"
-    assert alert["details"].startswith("It is in the Corosync cluster drill")
+    assert alert["key"] == f"{cluster.id}/configuration"
+    assert alert["details"].startswith(
+        f"{cluster.instance('n3')} has the cluster's tag, but is in the Corosync cluster drill"
+    )
     assert (
         alert["message"] in local.call_api({"action": "doctor", "cluster": cluster.id})["message"]
     )
@@ -222,9 +224,8 @@ def test_node_without_pacemaker_is_listed_as_unverified(
 ) -> None:
     local.deliver(cluster.stands_by("n3"))
     problems = local.call_api({"action": "status", "cluster": cluster.id})["problems"]
-    assert [item["subject"] for item in problems if item["kind"] == "unverified"] == [
-        cluster.instance("n3")
-    ]
+    (details,) = [item["details"] for item in problems if item["kind"] == "configuration"]
+    assert details.startswith(f"{cluster.instance('n3')} has the cluster's tag, but")
 
 
 def admit_and_remove_n3(cluster: Cluster, local: LocalArbiter) -> str:

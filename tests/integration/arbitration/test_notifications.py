@@ -1,4 +1,4 @@
-"""Tests for the events and notifications about moves, whose failure must never affect a move."""
+"""Tests for the events about moves, whose failure must never affect a move."""
 
 from __future__ import annotations
 
@@ -19,8 +19,6 @@ from tools.lab.emulator.cloud import AwsEmulator
 
 EVENTS = Path(__file__).parents[3] / "events"
 Event = dict[str, Any]
-NOTIFICATION_CALLS = ["PutEvents", "UpdateItem", "Publish", "UpdateItem"]
-"""The two writes take and release a slot of the email rate limit."""
 
 
 @pytest.fixture(scope="module")
@@ -70,7 +68,7 @@ def test_move_is_published_once_after_it_settles(
     assert moved["message"] == f"{cluster.id}: {cluster.public_ip} moved from n1 to n2."
     assert moved["details"] == "Reason: n1 is not running the resource."
     operations = [call.operation for call in cluster.calls(since)]
-    assert operations[-5:] == [*NOTIFICATION_CALLS, "UpdateItem"], (
+    assert operations[-2:] == ["PutEvents", "UpdateItem"], (
         "The notification must be sent before the next report of n2"
     )
     assert operations.count("PutEvents") == 1
@@ -159,8 +157,5 @@ def test_simultaneous_moves_are_published_after_both_have_settled(
     publishing_arbiter.deliver(cluster.claims("n1", lost=(), **overrides))
     operations = [call.operation for call in cluster.calls(since, "local")]
     assert operations.count("AssociateAddress") == 2
-    assert operations.count("PutEvents") == operations.count("Publish") == 2
-    notified = operations[operations.index("PutEvents") :]
-    assert notified[:5] == [*NOTIFICATION_CALLS, "PutEvents"]
-    assert set(notified) == set(NOTIFICATION_CALLS)
+    assert operations[operations.index("PutEvents") :] == ["PutEvents", "PutEvents"]
     assert sorted(moved["resource"] for moved in published_details(bus, cluster)) == ["eip", "vip"]

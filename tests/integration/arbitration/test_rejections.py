@@ -55,7 +55,6 @@ def assert_rejected(invocation: Invocation, reason: str) -> str:
     assert "error" not in entry
     assert metrics(invocation) == [
         ("RejectedReports", "Reason", reason, 1),
-        ("RejectedReports", "Stack", "eip-arbiter", 1),
     ]
     return str(entry["details"])
 

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
-from eip_arbiter.dashboard.pages import Dashboard, render_diagram
+from eip_arbiter.dashboard.pages import Dashboard
 from eip_arbiter.decision.models import ELASTIC_IP, Phase
-from eip_arbiter.health.models import CheckResult
 
 from tests.integration.arbitration.test_races import InterceptingProvider, long_running
 from tests.support.cluster_driver import Cluster
@@ -108,17 +108,16 @@ def test_waiting_move_is_not_shown_as_an_ec2_failure_or_an_outage(
     assert {problem["severity"] for problem in problems} == {"warning"}
     assert "EC2" not in json.dumps(problems)
     assert "move to n2 is waiting" in json.dumps(problems)
-    assert throttled_cluster.instance("n2") not in [problem["subject"] for problem in problems]
+    assert not any(problem["details"].startswith("n2 ") for problem in problems)
 
 
 def test_dashboard_shows_the_ip_of_a_waiting_move_on_the_previous_node(
     throttled_cluster: Cluster, local: LocalArbiter, dashboard: Dashboard
 ) -> None:
     local.deliver(throttled_cluster.stands_by("n2"), after_seconds=120)
-    state = throttled_cluster.snapshot
-    health = dashboard.checker.check_cluster(state, CheckResult())
-    nodes = sorted(state.verified_nodes.values(), key=lambda node: node.name)
-    assert f"and has {throttled_cluster.public_ip}. n2" in str(render_diagram(health, nodes))
+    page = dashboard.render({"cluster": throttled_cluster.id}, "arn")
+    text = re.sub(r"(<[^>]*>)+", " ", page)
+    assert f" {throttled_cluster.public_ip} n1 " in text
 
 
 @pytest.mark.parametrize("ip_in_metadata", [True, False])

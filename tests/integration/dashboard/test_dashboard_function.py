@@ -1,17 +1,16 @@
-"""Tests for the deployed dashboard function: its content, its AWS calls and its buttons."""
+"""Tests for the deployed dashboard function: its content, its AWS calls and its links."""
 
 from __future__ import annotations
 
 import collections
 import json
-import re
 from dataclasses import replace
 from typing import Any
 
 import pytest
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.dashboard.pages import DESCRIPTION, Dashboard
-from eip_arbiter.health.models import WARNING, AlertState, CheckResult, Ec2Findings, Problem
+from eip_arbiter.health.models import AlertState, CheckResult, Ec2Findings
 
 from tests.support.cluster_driver import Cluster
 from tests.support.fleet import build_recording_store, fleet
@@ -49,10 +48,10 @@ def test_cluster_page_makes_three_calls_and_writes_nothing(
     before, since = steady_cluster.table(), aws.journal.now()
     page = invoke_widget(steady_cluster)
     operations = [call.operation for call in steady_cluster.calls(since, "Dashboard")]
-    assert operations == ["BatchGetItem", "GetItem", "Query"]
+    assert operations == ["GetItem", "BatchGetItem", "Query"]
     assert steady_cluster.table() == before
-    assert f"{steady_cluster.public_ip} is on n1" in page
-    assert "Failover: ready" in page
+    assert f"{steady_cluster.public_ip}n1yes" in sanitize_widget(page).root.get_text()
+    assert "a standby node is ready" in page
     assert f"n1 gets {steady_cluster.public_ip} (eip): it had no active node" in page
     zones = {node.availability_zone for node in steady_cluster.world.nodes.values()}
     assert all(zone in page for zone in zones)
@@ -76,46 +75,16 @@ def test_page_shows_error_when_dynamodb_fails(
     assert "The state of the clusters cannot be read" in invoke_widget(steady_cluster)
 
 
-def test_api_function_accepts_requests_of_buttons(
+def test_link_invokes_the_dashboard_function_even_if_the_event_names_another(
     aws: AwsEmulator, steady_cluster: Cluster
 ) -> None:
     api_arn, dashboard_arn = (aws.functions.get(name).spec.arn for name in ("Api", "Dashboard"))
-    outcomes = {}
-    for node in sanitize_widget(invoke_widget(steady_cluster)).root.walk():
-        if node.tag != ACTION:
-            continue
-        request = json.loads(node.get_text())
-        if "action" not in request:
-            assert node.attributes["endpoint"] == dashboard_arn
-            continue
-        assert node.attributes["endpoint"] == api_arn
-        # CloudWatch adds the widget context to each request.
-        payload = json.dumps({**request, "widgetContext": {"theme": "light"}})
-        outcomes[request["action"]] = aws.functions.invoke(api_arn, payload.encode()).result[
-            "outcome"
-        ]
-    assert outcomes == {"silence": "ok", "switchover": "accepted"}
-    offered_actions = re.findall(
-        r'"action&quot;: &quot;(\w+)', invoke_widget(steady_cluster).replace("{&quot;", '"')
-    )
-    assert "cancel" in offered_actions
-
-
-def test_switchover_button_is_shown_only_for_eligible_node(
-    cluster: Cluster, local: LocalArbiter, dashboard: Dashboard
-) -> None:
-    local.settle_on_n1(cluster)
-    local.deliver(cluster.runs("n1"))
-    assert "Switch over to n2" in render_page(dashboard, cluster)
-    local.deliver(cluster.stands_by("n2", lost=("n1",)))
-    assert "Fail over to n2" in render_page(dashboard, cluster)
-    local.wait(120)
-    local.deliver(cluster.stands_by("n2"))
-    assert "Fail over to n2" in render_page(dashboard, cluster), (
-        "n1 cannot reach AWS, but n2 can reach n1"
-    )
-    local.deliver(cluster.stands_by("n2", health_failures=("disk full",)))
-    assert "over to n2" not in render_page(dashboard, cluster)
+    params = {"endpoint": api_arn, "action": "failover"}
+    page = invoke_widget(steady_cluster, **params, widgetContext={"params": params})
+    links = [node for node in sanitize_widget(page).root.walk() if node.tag == ACTION]
+    assert {link.attributes["endpoint"] for link in links} == {dashboard_arn}
+    payloads = [json.loads(link.get_text()) for link in links]
+    assert payloads == [{"cluster": ""}, {"cluster": steady_cluster.id}]
 
 
 def test_markup_from_node_is_shown_as_text(steady_cluster: Cluster) -> None:
@@ -159,8 +128,11 @@ def test_cluster_is_not_shown_as_down_once_standby_node_has_taken_over(
     local.deliver(cluster.runs("n2", for_ms=0, lost=("n1",)))
     assert cluster.holder == "n2"
     page = render_page(dashboard, cluster)
-    assert f"{cluster.public_ip} is on n2" in page
-    assert f"<b>{cluster.id} is at risk: n1 cannot take over.</b>" in page
+    assert f"{cluster.public_ip}n2" in sanitize_widget(page).root.get_text()
+    assert (
+        f"<b>{cluster.id} is at risk: no node could take over if the active node failed.</b>"
+        in page
+    )
     assert "DOWN" not in page
 
 
@@ -172,13 +144,11 @@ def test_page_shows_reconcilers_ec2_findings_and_their_start_time(
     local.deliver(cluster.stands_by("n2"))
     n2 = cluster.instance("n2")
     findings = Ec2Findings(local.now_ms, dry_run_errors={n2: "UnauthorizedOperation"})
-    problem = Problem(cluster.id, n2, "node", WARNING, "", since_ms=local.now_ms - 300_000)
+    alerts = {"move-refused": AlertState(since_ms=local.now_ms - 300_000)}
     fleet_store = DynamoDbFleetStore(local.dynamodb, cluster.table_name)
-    fleet_store.save_check(
-        cluster.id, CheckResult({"eip": findings}, alerts={problem.key: AlertState(problem)})
-    )
+    fleet_store.save_check(cluster.id, CheckResult({"eip": findings}, alerts=alerts))
     page = render_page(dashboard, cluster)
-    assert 'n2 cannot take over.</b><span class="dim"> Started 5 min ago.<' in page
+    assert 'refuses to move the floating IP.</b><span class="dim"> Started 5 min ago.<' in page
     assert (
         "n2 cannot get the floating IP: an EC2 dry run failed with UnauthorizedOperation." in page
     )

@@ -35,7 +35,7 @@ def web(local: LocalArbiter, cluster: Cluster) -> Maintenance:
     return Maintenance(local, cluster)
 
 
-@pytest.mark.parametrize(("is_silenced", "expected"), [(False, ["node"]), (True, [])])
+@pytest.mark.parametrize(("is_silenced", "expected"), [(False, ["no-standby"]), (True, [])])
 def test_node_that_is_out_for_ten_minutes_alerts_only_without_a_silence(
     web: Maintenance, is_silenced: bool, expected: list[str]
 ) -> None:
@@ -47,15 +47,14 @@ def test_node_that_is_out_for_ten_minutes_alerts_only_without_a_silence(
     assert web.call_api("status")["state"] == "at_risk"
 
 
-def test_problem_that_outlasts_the_silence_alerts_and_does_not_count_as_flapping(
+def test_problem_that_outlasts_the_silence_alerts_when_the_silence_ends(
     web: Maintenance,
 ) -> None:
     web.call_api("silence", minutes=10)
     web.check_without_n2(after_minutes=9)
     assert web.alerted_kinds == []
     web.check_without_n2(after_minutes=2)
-    assert web.alerted_kinds == ["node"]
-    assert {alert.count for alert in web.last_check.alerts.values()} == {0}
+    assert web.alerted_kinds == ["no-standby"]
 
 
 def test_outage_alerts_during_a_silence(web: Maintenance) -> None:

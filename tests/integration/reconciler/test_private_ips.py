@@ -86,15 +86,15 @@ def test_restarted_agent_keeps_its_private_ip(network: Network) -> None:
 
 
 @pytest.mark.parametrize(("name", "ip"), [("n1", "10.0.0.50"), ("n2", "10.0.1.50")])
-def test_removed_private_ip_is_reported_with_the_command_that_restores_it(
+def test_removed_private_ip_is_reported_until_it_is_restored(
     network: Network, name: str, ip: str
 ) -> None:
     network.change("unassign", 50, name)
     status = network.reconcile()
     expected = ("down", None) if name == "n1" else ("at_risk", "10.0.0.50")
     assert (status["state"], network.target) == expected
-    options = f"{network.cluster.world.nodes[name].interface_id} --private-ip-addresses {ip}"
-    assert options in status["problems"][0]["command"]
+    details = " ".join(problem["details"] for problem in status["problems"])
+    assert ip in details
     network.change("assign", 50, name)
     assert (network.reconcile()["state"], network.target) == ("ok", "10.0.0.50")
 
@@ -110,7 +110,7 @@ def test_tag_applies_to_the_standby_node_but_does_not_move_a_working_association
 ) -> None:
     network.tag(network.cluster.instance("n1"), TAG, "10.0.0.60")
     network.tag(network.cluster.instance("n2"), TAG, "10.0.1.60")
-    assert [problem["kind"] for problem in network.reconcile()["problems"]] == ["tags"]
+    assert [problem["kind"] for problem in network.reconcile()["problems"]] == ["configuration"]
     assert network.target == "10.0.0.50"
     network.move_to_n2()
     assert network.target == "10.0.1.60"
@@ -118,6 +118,6 @@ def test_tag_applies_to_the_standby_node_but_does_not_move_a_working_association
 
 def test_invalid_tag_is_reported_and_ignored(network: Network) -> None:
     network.tag(network.cluster.instance("n2"), TAG, "10.0.1.60; reboot")
-    assert [problem["kind"] for problem in network.reconcile()["problems"]] == ["tags"]
+    assert [problem["kind"] for problem in network.reconcile()["problems"]] == ["configuration"]
     network.move_to_n2()
     assert network.target == "10.0.1.50"

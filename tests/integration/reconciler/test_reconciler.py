@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from unittest.mock import ANY
 
 import pytest
 from eip_arbiter.aws.fleet_store import CLUSTERS_PER_READ, DynamoDbFleetStore
 from eip_arbiter.decision.models import Phase
-from eip_arbiter.health.models import AlertState, CheckResult, Ec2Findings, Problem
+from eip_arbiter.health.models import AlertState, Assignment, CheckResult, Ec2Findings
 from eip_arbiter.ports import Ec2Error
 from eip_arbiter.reconciler.loop import RUN_TIME_LIMIT_MS
 
@@ -17,6 +16,8 @@ from tests.support.invocations import lines, metrics
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import HEALTHY_GAUGES, IsolatedFleetStore, LocalReconciler
 from tools.lab.emulator.cloud import AwsEmulator
+
+HEALTHY_RESULT = CheckResult(assignments={"eip": Assignment(1, "n1")})
 
 
 class TestDeployedFunction:
@@ -35,14 +36,10 @@ class TestDeployedFunction:
         operations = [call.operation for call in cluster.calls(since, "Reconciler")]
         assert operations.count("DescribeAddresses") == 1
         assert operations.count("DescribeInstances") == 1
-        assert (
-            operations.count("GetItem")
-            == operations.count("PutItem")
-            == operations.count("PutEvents")
-            == 1
-        )
+        assert operations.count("GetItem") == operations.count("PutEvents") == 1
         assert operations.count("BatchGetItem") == -(-clusters // CLUSTERS_PER_READ)
-        assert "UpdateItem" not in operations
+        assert operations.count("UpdateItem") == 2, "only the start and the end of the run"
+        assert {"PutItem", "Publish"}.isdisjoint(operations)
         dry_runs = [
             c for c in cluster.calls(since, "Reconciler") if c.operation == "AssociateAddress"
         ]
@@ -89,7 +86,7 @@ class TestReadiness:
         before = local_reconciler.cluster.item()
         assert local_reconciler.run_once(1) == {"clusters": 1, "not_ready": 0}
         assert local_reconciler.gauges == [HEALTHY_GAUGES]
-        assert local_reconciler.last_check == CheckResult(timeline=ANY)
+        assert local_reconciler.last_check == HEALTHY_RESULT
         assert local_reconciler.cluster.item() == before
         assert local_reconciler.notifier.records == []
 
@@ -107,15 +104,16 @@ class TestReadiness:
         opened, resolved = (
             entry["message"]["S"] for entry in local_reconciler.cluster.history("update")
         )
-        message = f"{local_reconciler.cluster.id} is at risk: n2 cannot take over."
+        cluster_id = local_reconciler.cluster.id
+        message = f"{cluster_id} is at risk: no node could take over if the active node failed."
         assert opened.startswith(
             f"problem: {message} n2 is unhealthy: its agent reports “disk full”."
         )
-        assert resolved.startswith(f"problem: Resolved: {message}")
+        assert resolved.startswith(f"problem: Resolved: {cluster_id} is ok again.")
         local_reconciler.local.wait(3_600)
         local_reconciler.send_heartbeats()
         local_reconciler.run_once(1)
-        assert local_reconciler.last_check == CheckResult(timeline=ANY)
+        assert local_reconciler.last_check == HEALTHY_RESULT
 
     def test_dry_run_detects_missing_permission_before_failover(
         self, aws: AwsEmulator, local_reconciler: LocalReconciler
@@ -130,10 +128,9 @@ class TestReadiness:
         local_reconciler.send_heartbeats()
         local_reconciler.run_once(1)
         assert local_reconciler.problems == (
-            "n2 cannot get the floating IP: an EC2 dry run failed with UnauthorizedOperation. "
-            "The arbiter is denied ec2:AssociateAddress, probably because of a missing tag or a "
-            "service control policy. Restoring the tag needs the ec2:CreateTags permission."
+            "n2 cannot get the floating IP: an EC2 dry run failed with UnauthorizedOperation."
         )
+        assert [each.kind for each in local_reconciler.health.problems] == ["move-refused"]
 
     def test_dry_run_error_is_kept_until_next_dry_run(
         self, aws: AwsEmulator, local_reconciler: LocalReconciler
@@ -177,12 +174,12 @@ class TestReadiness:
         assert "AssociateAddress" not in operations
 
     def test_stale_ec2_data_right_after_move_is_not_drift(
-        self, aws: AwsEmulator, local_reconciler: LocalReconciler
+        self, aws: AwsEmulator, local_reconciler: LocalReconciler, cluster: Cluster
     ) -> None:
         aws.faults.describe_lag_seconds = 600.0
         for _ in range(2):
-            local_reconciler.send_heartbeats()
-            assert local_reconciler.run_once(20)["not_ready"] == 0
+            reports = cluster.runs("n1"), cluster.stands_by("n2")
+            assert local_reconciler.run_after_reports(*reports, seconds=20)["not_ready"] == 0
         local_reconciler.local.wait(60)
         local_reconciler.send_heartbeats()
         assert local_reconciler.run_once(1)["not_ready"] == 1
@@ -217,25 +214,6 @@ class TestReadiness:
 
 
 class TestAwsFailures:
-    @pytest.mark.parametrize(("channel", "call"), [("event", "PutEvents"), ("email", "Publish")])
-    def test_alert_is_retried_only_via_the_channel_that_failed(
-        self, aws: AwsEmulator, local_reconciler: LocalReconciler, channel: str, call: str
-    ) -> None:
-        arbiter = replace(
-            local_reconciler.local.arbiter, notifier=local_reconciler.local.build_notifier(aws)
-        )
-        local_reconciler.reconciler = replace(local_reconciler.reconciler, arbiter=arbiter)
-        aws.faults.set("error", principal="local", operation=call, status=400)
-        local_reconciler.run_once()
-        assert list(local_reconciler.last_check.unsent) == [channel]
-        aws.faults.clear()
-        since = aws.journal.now()
-        local_reconciler.run_once()
-        calls = [each.operation for each in local_reconciler.cluster.calls(since, "local")]
-        calls.remove("PutEvents")  # The heartbeat.
-        assert [each for each in calls if each in ("PutEvents", "Publish")] == [call]
-        assert not local_reconciler.last_check.unsent
-
     def test_cluster_is_counted_as_unchecked_when_the_run_is_out_of_time(
         self, local_reconciler: LocalReconciler, monkeypatch: pytest.MonkeyPatch
     ) -> None:
@@ -259,20 +237,6 @@ class TestAwsFailures:
             notification.detail["severity"] for notification in local_reconciler.notifier.records
         ] == ["critical"]
         assert local_reconciler.gauges[-1] == {**HEALTHY_GAUGES, "Down": 1, "Unchecked": 1}
-
-    def test_control_plane_outage_is_recorded_and_raises_no_alert_on_first_run(
-        self, local_reconciler: LocalReconciler, monkeypatch: pytest.MonkeyPatch
-    ) -> None:
-        monkeypatch.setattr(IsolatedFleetStore, "record_run", DynamoDbFleetStore.record_run)
-        local_reconciler.reconciler.fleet_store.record_run(local_reconciler.local.now_ms)
-        local_reconciler.run_once(240)
-        assert local_reconciler.notifier.records == []
-        (entry,) = local_reconciler.cluster.history("update")
-        assert (
-            entry["message"]["S"] == "problem: The control plane was unavailable for up to 4 min."
-        )
-        local_reconciler.run_once()
-        assert local_reconciler.notifier.kinds == ["Problem Opened"]
 
 
 class TestWithoutReports:
@@ -308,17 +272,20 @@ def test_fleet_store_returns_saved_checks_silences_and_cluster_ids(
     local_reconciler: LocalReconciler,
 ) -> None:
     findings = Ec2Findings(3, "c", dry_run_errors={"i-0aaaaaaaaaaaaaaa1": "d"})
-    problem = Problem("web", "eip", "down", "critical", "“a”", remediation={"action": "doctor"})
     result = CheckResult(
-        {"eip": findings}, ("b",), {problem.key: AlertState(problem, 1, "critical", 2, 3)}
+        ec2={"eip": findings},
+        tag_errors=("b",),
+        alerts={"down": AlertState(1, "critical", ("eip",), is_unconfirmed=True)},
+        assignments={"eip": Assignment(2, "n1")},
+        unsent_events=({"detail_type": "a", "detail": {"message": "“b”"}},),
+        unsent_emails=({"detail_type": "c", "detail": {}},),
     )
     store = DynamoDbFleetStore(local_reconciler.local.dynamodb, local_reconciler.cluster.table_name)
     store.save_check(local_reconciler.cluster.id, result)
     assert store.read_last_check(local_reconciler.cluster.id) == result
     store.save_silences(local_reconciler.cluster.id, {"a": 5, "b": 6})
     store.save_silences(local_reconciler.cluster.id, {"a": 0})
-    assert store.save_check(local_reconciler.cluster.id, replace(result, revision=1))
-    assert not store.save_check(local_reconciler.cluster.id, CheckResult(revision=1))
+    store.save_check(local_reconciler.cluster.id, result)
     assert store.read_last_check(local_reconciler.cluster.id) == replace(result, silences={"b": 6})
     assert store.read_last_check("nobody") == CheckResult()
     original_ids = store.list_cluster_ids()

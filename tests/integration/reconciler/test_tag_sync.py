@@ -208,7 +208,7 @@ class TestAddressSync:
         assert (cluster.snapshot.addresses, cluster.moves(since)) == ({"eip": before}, [])
         assert [
             notification.detail["kind"] for notification in local_reconciler.notifier.records
-        ] == ["tags"]
+        ] == ["configuration"]
         name = key.removeprefix("eip-arbiter:")
         mismatch = (
             f"registered with {name}={registered} but tagged {name}={tagged}: "
@@ -272,8 +272,10 @@ class TestAddressSync:
         local_reconciler.local.deliver(local_reconciler.cluster.claims("n2"))
         assert local_reconciler.cluster.moves(since) == []
         local_reconciler.run_once(1)
-        expected = f"{local_reconciler.cluster.id} is at risk: the cluster has no floating IP."
-        assert local.query("doctor", local_reconciler.cluster)["message"].startswith(expected)
+        expected = f"{local_reconciler.cluster.id} is at risk: the configuration is incomplete."
+        assert local.query("doctor", local_reconciler.cluster)["message"].startswith(
+            f"{expected} No usable floating IP is tagged"
+        )
         local_reconciler.run_once(120)
         assert (
             local_reconciler.cluster.id
@@ -284,7 +286,10 @@ class TestAddressSync:
         messages = [
             item["message"] for item in details if item["cluster_id"] == local_reconciler.cluster.id
         ]
-        assert messages == [expected, f"Resolved: {expected}"]
+        assert messages == [
+            expected,
+            f"Closed: the arbiter no longer manages {local_reconciler.cluster.id}.",
+        ]
         local_reconciler.run_once()  # The cluster stays listed until a run finds no unsent email.
         assert (
             local_reconciler.cluster.id
@@ -305,7 +310,7 @@ class TestAddressSync:
         assert "have the same eip-arbiter:resource" in local_reconciler.problems
         assert [
             notification.detail["kind"] for notification in local_reconciler.notifier.records
-        ] == ["tags"]
+        ] == ["configuration"]
         aws.client("ec2", "lab").release_address(AllocationId=second["AllocationId"])
 
     def test_newly_tagged_address_is_registered(

@@ -1,287 +1,125 @@
-"""Tests of the emails and the `list` output when an Availability Zone with 40 clusters fails.
-
-The production reconciler, notifier, API handler and CLI run on in-memory clusters and a fake clock.
-"""
+"""Tests of the emails and events when an Availability Zone with 40 clusters fails."""
 
 from __future__ import annotations
 
-import json
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
-from unittest.mock import Mock, patch
 
 import pytest
-from botocore.exceptions import EndpointConnectionError
-from eip_arbiter.aws.email_limiter import COOLDOWN_MS, ROUTINE_SLOTS, SLOTS, EmailLimiter
-from eip_arbiter.aws.fleet_store import decode_check_result, encode_check_result
-from eip_arbiter.aws.notifier import AwsNotifier
-from eip_arbiter.health.checker import ClusterRecord
-from eip_arbiter.health.models import CheckResult
-from eip_arbiter.reconciler import loop
-from eip_arbiter_cli.__main__ import main
-from eip_arbiter_cli.client import ControlPlane, ExitCode
+from eip_arbiter.arbitration.notifications import ADDRESS_MOVED, PROBLEM_OPENED, PROBLEM_RESOLVED
+from eip_arbiter.aws.ec2 import Ec2
+from eip_arbiter.reconciler.loop import Reconciler
+from eip_contract.report import NodeReport
 
-from tests.support.builders import NOW, holding, snapshot, standing_by
-from tests.support.fake_region import Region
+from tests.support.alerted_cluster import with_lost_peer
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import LONG_TIMEOUTS, LocalArbiter, client
+from tests.support.stack_fixtures import NewCluster
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.mailbox import Email, Mailbox
 
-NAMES = [f"c{number:02d}" for number in range(40)]
-ZONE_A, ZONE_B, ZONE_C = (f"eu-central-1{letter}" for letter in "abc")
-OPENED = "{} clusters are at risk: nodes in eu-central-1b are unreachable."
-RESOLVED = "Resolved: unreachable nodes of {} clusters in eu-central-1b."
-RunList = Callable[..., tuple[Any, list[str]]]
+BuildReports = Callable[[Cluster], list[NodeReport]]
 
 
-class Fleet(Region):
-    """Clusters whose active node n1 is in zone a and whose standby node n2 is in zone b.
+class Fleet:
+    """Forty clusters that are active on n1, and the production reconciler on the emulator.
 
     Attributes:
-        faults: Changes to a node's healthy report, by cluster ID and node number.
-        zones: The zones of n1 and n2, by cluster ID. Only these clusters exist.
-        emails: The body of each email that SNS accepted.
+        losing_standby: The clusters that lose n2. They have the lowest IDs, and so sort first.
+        failing_over: The clusters that lose n1, and move to n2.
+        down: The clusters that lose n1, and do not start the service on n2.
+        events: The type and the problem's kind of each event, by cluster ID.
     """
 
-    def __init__(self, size: int) -> None:
-        super().__init__()
-        self.zones = dict.fromkeys(NAMES[:size], (ZONE_A, ZONE_B))
-        self.faults = dict[tuple[str, int], dict[str, Any]]()
-        self.checks, self.silences = dict[str, CheckResult](), dict[str, int]()
-        self.emails, self.events, self.is_sns_down = list[str](), list[Any](), False
-        fake: Any = self
-        limiter = EmailLimiter(fake, lambda: self.now_ms, self.telemetry)
-        self.free_at_ms = dict.fromkeys(SLOTS, 0)
-        notifier = AwsNotifier(fake, Mock(cli_options="", runbook_url=""), self.telemetry, limiter)
-        notifier.sns = self
-        arbiter = replace(self.arbiter, notifier=notifier)
-        self.reconciler = loop.Reconciler(
-            arbiter, self.ec2, fake, lambda _gauges: None, lambda _: None
+    def __init__(self, aws: AwsEmulator, local: LocalArbiter, new_cluster: NewCluster) -> None:
+        self.local = local
+        self.clusters = sorted((new_cluster() for _ in range(40)), key=lambda each: each.id)
+        for cluster in self.clusters:
+            local.settle_on_n1(cluster)
+        self.losing_standby = self.clusters[:20]
+        self.failing_over, self.down = self.clusters[20:30], self.clusters[30:]
+        self.mailbox = Mailbox(aws)
+        self.events = {cluster.id: list[tuple[str, str]]() for cluster in self.clusters}
+        aws.events.subscribe(self._record_event)
+        local.arbiter = replace(local.arbiter, notifier=local.build_notifier(aws))
+        ec2 = Ec2(client(aws, "ec2", LONG_TIMEOUTS))
+        self.reconciler = Reconciler(
+            local.arbiter, ec2, local.fleet, lambda _: None, local.wait, local.build_mailer(aws)
         )
 
-    def fail(self, names: Iterable[str], node: int = 2) -> None:
-        self.faults |= {(name, node): {"received_at_ms": self.now_ms} for name in names}
+    def _record_event(self, _bus: str, event: dict[str, Any]) -> None:
+        detail = event["detail"]
+        if detail.get("cluster_id") in self.events:
+            self.events[detail["cluster_id"]].append((event["detail-type"], detail.get("kind", "")))
 
-    def take_down(self, names: Sequence[str]) -> None:
-        """Fail the active nodes. The standby nodes notice, but do not start the service."""
-        self.fail(names, node=1)
-        lost = {"members": ("n2",), "suspects": {"n1": 59_000}}
-        self.faults |= {(name, 2): lost for name in names}
+    def report(self, seconds: float, clusters: list[Cluster], build: BuildReports) -> None:
+        """Advance the clock while the nodes keep reporting, and deliver their latest reports."""
+        self.local.wait(seconds)
+        for cluster in clusters:
+            reports = build(cluster)
+            self.local.wait_while_reporting(cluster, reports[0].instance_id, 0)
+            for report in reports:
+                self.local.deliver(report, 0)
 
-    def run(self, minutes: int) -> list[str]:
-        """Run the reconciler once a minute, and return the first line of each new email."""
-        start = len(self.emails)
-        for _ in range(minutes):
-            self.now_ms += 60_000
-            with patch("time.sleep", self.sleep):
-                self.reconciler.run()
-        return [email.splitlines()[0] for email in self.emails[start:]]
+    def run(self) -> list[Email]:
+        """Run the reconciler once, and return the emails since the last run."""
+        assert self.reconciler.run()["clusters"] == len(self.clusters)
+        return self.mailbox.receive()
 
-    def sleep(self, seconds: float) -> None:
-        self.now_ms += int(seconds * 1000)
+    def build_healthy_reports(self, cluster: Cluster) -> list[NodeReport]:
+        has_moved = (ADDRESS_MOVED, "") in self.events[cluster.id]
+        active, standby = ("n2", "n1") if has_moved else ("n1", "n2")
+        return [cluster.runs(active), cluster.stands_by(standby)]
 
-    def take_slot(self, now_ms: int, *, is_urgent: bool) -> str | None:
-        """Return a free slot. test_email_rate.py tests the real store."""
-        slots = SLOTS if is_urgent else ROUTINE_SLOTS
-        return next((slot for slot in slots if self.free_at_ms[slot] <= now_ms), None)
-
-    def release_slot(self, slot: str, _taken_at_ms: int, now_ms: int) -> None:
-        self.free_at_ms[slot] = now_ms + COOLDOWN_MS
-
-    def publish(self, **request: str) -> None:
-        if self.is_sns_down:
-            raise EndpointConnectionError(endpoint_url="sns")
-        self.emails.append(request["Message"])
-
-    def put_events(self, **request: Any) -> Any:
-        self.events += [json.loads(entry["Detail"]) for entry in request["Entries"]]
-        return {"Entries": [{}]}
-
-    def record_run(self, at_ms: int) -> int:
-        return at_ms - 60_000
-
-    def list_cluster_ids(self) -> frozenset[str]:
-        return frozenset(self.zones)
-
-    def read_last_check(self, cluster_id: str) -> CheckResult:
-        return replace(self.checks.get(cluster_id, CheckResult()), silences=self.silences)
-
-    def save_outage_flag(self, cluster_id: str, *, has_outage: bool) -> None:
-        """Do nothing, because no report triggers a check in these tests."""
-
-    def save_check(self, cluster_id: str, result: CheckResult) -> bool:
-        assert result.revision == self.read_last_check(cluster_id).revision
-        stored = decode_check_result(encode_check_result(result), {})
-        self.checks[cluster_id] = replace(stored, revision=result.revision + 1)
-        return True
-
-    def read_clusters(self, cluster_ids: Sequence[str]) -> Iterator[ClusterRecord]:
-        healthy: dict[str, Any] = {"ago_ms": NOW - self.now_ms, "public_ips": ("203.0.113.10",)}
-        for name in cluster_ids:
-            n1 = holding(**healthy | self.faults.get((name, 1), {}))
-            n2 = standing_by(**healthy | {"public_ips": ()} | self.faults.get((name, 2), {}))
-            first, second = self.zones[name]
-            state = snapshot(replace(n1, zone=first), replace(n2, zone=second))
-            yield ClusterRecord(name, replace(state, cluster_id=name), self.read_last_check(name))
+    def build_survivor_report(self, cluster: Cluster) -> list[NodeReport]:
+        if cluster in self.losing_standby:
+            return [with_lost_peer(cluster.runs("n1", lost=("n2",)), 50)]
+        build = cluster.stands_by if cluster in self.down else cluster.runs
+        return [with_lost_peer(build("n2", lost=("n1",)), 50)]
 
 
-@pytest.fixture(autouse=True)
-def _skip_tag_scan(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(loop, "read_tags", lambda *_: loop.RegionTags(None, None))
-
-
-def test_zone_outage_across_three_runs_sends_one_alert_and_one_resolution() -> None:
-    fleet, waves = Fleet(40), (NAMES[:1], NAMES[1:25], NAMES[25:])
-    for wave in waves:
-        fleet.fail(wave)
-        assert fleet.run(1) == []
-    assert fleet.run(2) == [OPENED.format(40)]
-    assert ", ".join(NAMES) in fleet.emails[0]
-    assert fleet.emails[0].splitlines()[3:5] == [
-        "Run:",
-        f"eip-arbiter list --problems --zone {ZONE_B}",
-    ]
-    assert sorted(each["cluster_id"] for each in fleet.events if each.get("zone")) == NAMES
-    # A booting node is reachable before it is healthy.
-    fleet.faults = {key: {"health_failures": ("booting",)} for key in fleet.faults}
-    for wave in waves:
-        assert fleet.run(1) == []
-        for name in wave:
-            del fleet.faults[name, 2]
-    assert fleet.run(2) == [RESOLVED.format(40)]
-
-
-def test_outages_and_unrelated_problems_keep_their_own_emails() -> None:
-    fleet = Fleet(6)
-    fleet.zones |= {"c02": (ZONE_B, ZONE_A), "c03": (ZONE_B, ZONE_A), "c04": (ZONE_A, ZONE_C)}
-    # The active node of c01 stops reporting, but its peer still sees it, so c01 is only at risk.
-    fleet.zones["c01"] = ZONE_B, ZONE_A
-    fleet.fail(["c01"], node=1)
-    fleet.fail(["c00", "c04"])
-    fleet.take_down(["c02", "c03"])
-    fleet.faults["c05", 2] = {"health_failures": ("disk is full",)}
-    assert sorted(fleet.run(4)) == [
-        OPENED.format(2),
-        "DOWN: no node is serving c02 (203.0.113.10).",
-        "DOWN: no node is serving c03 (203.0.113.10).",
-        "c04 is at risk: n2 cannot take over.",
-        "c05 is at risk: n2 cannot take over.",
-    ]
-
-
-def test_one_run_emails_every_outage_before_any_warning() -> None:
-    fleet = Fleet(40)
-    fleet.faults = {(name, 2): {"health_failures": ("disk is full",)} for name in NAMES[::2]}
-    assert fleet.run(2) == []
-    fleet.take_down(NAMES[1::2])
-    assert [subject.startswith("DOWN") for subject in fleet.run(1)] == [True] * 20 + [False] * 20
-
-
-def test_emails_that_do_not_fit_into_one_run_are_sent_by_the_next(
-    monkeypatch: pytest.MonkeyPatch,
+@pytest.mark.timeout(600)
+def test_zone_outage_sends_one_email_per_run_that_starts_with_every_outage(
+    aws: AwsEmulator, local: LocalArbiter, new_cluster: NewCluster
 ) -> None:
-    monkeypatch.setattr(loop, "EMAIL_TIME_LIMIT_MS", 5_000)
-    fleet = Fleet(40)
-    fleet.take_down(NAMES)
-    assert 0 < len(fleet.run(1)) < 40
-    fleet.run(1)
-    assert len(fleet.emails) == len(set(fleet.emails)) == 40
+    fleet = Fleet(aws, local, new_cluster)
+    fleet.report(60, fleet.clusters, fleet.build_healthy_reports)
+    assert fleet.run() == []
 
+    for seconds in (6, 1.7, 1.7, 1.7, 1.7):
+        fleet.report(
+            seconds, fleet.failing_over, lambda each: [with_lost_peer(each.claims("n2"), 50)]
+        )
+    assert {each.world.holder() for each in fleet.failing_over} == {"n2"}
+    emails_by_minute = []
+    for _ in range(3):
+        fleet.report(60, fleet.clusters, fleet.build_survivor_report)
+        emails_by_minute.append(fleet.run())
+    (outage,), no_emails, (at_risk,) = emails_by_minute
+    assert no_emails == []
 
-def test_nodes_that_are_partitioned_but_still_report_share_one_alert() -> None:
-    fleet = Fleet(3)
-    isolated = {"members": ("n2",), "quorate": False, "quorum_mode": "majority"}
-    fleet.faults = {(name, 2): isolated for name in fleet.zones}
-    assert fleet.run(4) == [OPENED.format(3)]
+    assert outage.subject.startswith("DOWN: 20 clusters changed (10 DOWN, 10 moved): ")
+    summary = f"Clusters that are DOWN (10): {', '.join(each.id for each in fleet.down)}"
+    assert outage.headlines[0] == at_risk.headlines[0] == summary
+    assert outage.headlines[1:11] == [
+        f"DOWN: no node is serving {each.id} ({each.public_ip})." for each in fleet.down
+    ]
+    assert outage.headlines[11:-1] == [
+        f"{each.id}: {each.public_ip} moved from n1 to n2." for each in fleet.failing_over
+    ]
+    assert at_risk.headlines[1:-1] == [
+        f"{each.id} is at risk: no node could take over if the active node failed."
+        for each in (*fleet.losing_standby, *fleet.failing_over)
+    ]
 
-
-def test_single_failure_is_emailed_without_waiting() -> None:
-    fleet = Fleet(2)
-    fleet.fail(["c00"])
-    assert fleet.run(2) == ["c00 is at risk: n2 cannot take over."]
-
-
-def test_resolution_waits_only_two_minutes_for_a_node_that_stays_down() -> None:
-    fleet = Fleet(3)
-    fleet.fail(fleet.zones)
-    fleet.run(2)
-    del fleet.faults["c00", 2], fleet.faults["c01", 2]
-    assert fleet.run(3) == [RESOLVED.format(2)]
-    assert "c02" not in fleet.emails[-1]
-
-
-def test_silenced_cluster_is_neither_alerted_nor_reported_as_resolved() -> None:
-    fleet = Fleet(3)
-    keys = [f"{name}/{standing_by().instance_id}/node" for name in fleet.zones]
-    fleet.silences = {keys[0]: 2 * NOW}
-    fleet.fail(fleet.zones)
-    assert fleet.run(2) == [OPENED.format(2)]
-    assert "c00" not in fleet.emails[0]
-    fleet.silences = dict.fromkeys(keys, 2 * NOW)
-    (subject,) = fleet.run(2)
-    assert subject.startswith("Silenced (not resolved)")
-
-
-def test_rejected_emails_are_retried_in_order_and_events_are_not_repeated() -> None:
-    fleet = Fleet(3)
-    fleet.is_sns_down = True
-    fleet.fail(fleet.zones)
-    fleet.run(3)
-    fleet.faults.clear()
-    fleet.run(1)
-    fleet.is_sns_down = False
-    assert fleet.run(2) == [OPENED.format(3), RESOLVED.format(3)]
-    assert sum("key" in event for event in fleet.events) == 6
-
-
-def test_last_email_is_an_alert_if_the_zone_failed_again_while_sns_was_down() -> None:
-    fleet = Fleet(2)
-    fleet.is_sns_down = True
-    for _ in range(2):
-        fleet.faults.clear()
-        fleet.run(1)
-        fleet.fail(fleet.zones)
-        fleet.run(2)
-    fleet.is_sns_down = False
-    assert fleet.run(1) == [OPENED.format(2), RESOLVED.format(2), OPENED.format(2)]
-
-
-@pytest.fixture
-def run_list(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> RunList:
-    """Return a function that runs `list` on a fleet, and returns the exit code and the lines."""
-
-    def run(fleet: Fleet, *options: str) -> tuple[Any, list[str]]:
-        monkeypatch.setattr(ControlPlane, "_invoke", lambda *args: fleet.call_api(args[-1]))
-        monkeypatch.setattr("sys.argv", ["eip-arbiter", "list", *options])
-        with pytest.raises(SystemExit) as exit_info:
-            main()
-        return exit_info.value.code, capsys.readouterr().out.splitlines()
-
-    return run
-
-
-def test_list_ends_with_every_outage_the_totals_and_the_zone(run_list: RunList) -> None:
-    fleet = Fleet(40)
-    fleet.zones |= dict.fromkeys(NAMES[30:35], (ZONE_B, ZONE_A))
-    fleet.fail(NAMES[:30])
-    fleet.take_down(NAMES[30:35])
-    fleet.now_ms += 60_000
-    code, lines = run_list(fleet)
-    assert code == ExitCode.PROBLEMS
-    assert len(lines) < 60
-    assert sum(line.startswith("DOWN: ") for line in lines[-20:]) == 5
-    assert lines[-1] == f"40 clusters: 5 DOWN, 30 at risk, 5 ok. Unreachable nodes in {ZONE_B}: 35."
-    _, lines = run_list(fleet, "--problems")
-    assert sum(" is at risk: " in line for line in lines) == 30
-    assert not any(line.startswith("ok ") for line in lines)
-
-
-def test_list_applies_the_zone_before_the_limit_and_refuses_a_typo(run_list: RunList) -> None:
-    fleet = Fleet(3)
-    fleet.zones["c02"] = ZONE_A, ZONE_C
-    _, (_, row, _, totals) = run_list(fleet, "--zone", ZONE_C, "--limit", "1")
-    assert (row.split()[1], row.split()[-1], totals) == ("c02", ZONE_A, "1 cluster: 1 ok.")
-    assert run_list(fleet, "--zone", "eu-central-1") == (ExitCode.REFUSED, [])
-
-
-def test_list_of_problems_succeeds_if_all_clusters_are_healthy(run_list: RunList) -> None:
-    code, lines = run_list(Fleet(2), "--problems")
-    assert (code, lines[-1]) == (ExitCode.OK, "2 clusters: 2 ok.")
+    fleet.report(60, fleet.clusters, fleet.build_healthy_reports)
+    (recovery,) = fleet.run()
+    assert recovery.subject.startswith("40 clusters changed (40 resolved): ")
+    assert "DOWN" not in recovery.text
+    no_standby = [(PROBLEM_OPENED, "no-standby"), (PROBLEM_RESOLVED, "no-standby")]
+    assert fleet.events == {
+        **{each.id: no_standby for each in fleet.losing_standby},
+        **{each.id: [(ADDRESS_MOVED, ""), *no_standby] for each in fleet.failing_over},
+        **{each.id: [(PROBLEM_OPENED, "down"), (PROBLEM_RESOLVED, "down")] for each in fleet.down},
+    }

@@ -11,12 +11,14 @@ from botocore.config import Config
 from botocore.exceptions import ClientError
 from eip_arbiter.aws.ec2 import Ec2, Providers
 from eip_arbiter.decision.models import Phase
+from eip_arbiter.health.checker import HealthChecker
 from eip_arbiter.ports import Ec2Error
 from eip_arbiter.reconciler.loop import Reconciler
 from eip_contract.report import NodeReport
 
 from tests.integration.routes.test_overlay_ip import deny_route_changes
 from tests.support.cluster_driver import Cluster
+from tests.support.fake_notifier import RecordingMailer
 from tests.support.local_arbiter import LocalArbiter, client
 from tests.support.local_reconciler import (
     IsolatedFleetStore,
@@ -63,7 +65,8 @@ def build_reconciler(cluster: Cluster, routing: LocalArbiter) -> Reconciler:
         ec2=SingleClusterEc2(routing.ec2, cluster.id, providers),
         fleet_store=IsolatedFleetStore(routing.dynamodb, cluster.table_name),
         gauges=lambda _: None,
-        sleep=routing.wait,
+        sleep=lambda _: None,  # No node would report during the wait.
+        mailer=RecordingMailer(),
     )
 
 
@@ -233,7 +236,8 @@ def test_describe_error_raises_a_warning_and_is_not_treated_as_drift(
     finding = last_check.ec2["eip"]
     assert "AccessDenied" in finding.describe_error
     assert (finding.wrong_location, finding.is_untagged) == ("", False), "an error is not evidence"
-    (problem,) = [alert.problem for alert in last_check.alerts.values()]
+    checker = HealthChecker(routing.arbiter.policy, routing.arbiter.clock)
+    (problem,) = checker.check_cluster(overlay_cluster.snapshot, last_check).problems
     assert (problem.severity, "AccessDenied" in problem.details) == ("warning", True), (
         problem.details
     )

@@ -40,7 +40,7 @@ def test_history_entry_keeps_its_rule_and_every_fact_when_it_is_stored() -> None
 
 def test_report_keeps_every_field_of_a_resource_when_it_is_stored() -> None:
     instances = (ServiceInstance("n1"), ServiceInstance("n2", "stopping", "nginx"))
-    service = ServiceStatus(instances, ("n1", "n2"), ("eip", "nginx"), 7, True, True)
+    service = ServiceStatus(instances, ("n1", "n2"), ("eip", "nginx"), 7, True)
     resource = ResourceState("started", 5, "eip", service, False, "nginx", True, True, 8)
     node = holding(
         has_fallback=True,
@@ -54,7 +54,7 @@ def test_report_keeps_every_field_of_a_resource_when_it_is_stored() -> None:
     assert codec.decode_state("web", item).nodes[N1].report == node.report
 
 
-@pytest.mark.parametrize("document", ["{", '{"alerts": [1, 2]}', '{"alerts": {"web/down": {}}}'])
+@pytest.mark.parametrize("document", ["{", '{"alerts": [1, 2]}', '{"alerts": {"down": {}}}'])
 def test_damaged_check_result_is_discarded_and_silences_are_kept(document: str) -> None:
     silences = {"web": 5}
     assert fleet_store.decode_check_result(document, silences) == CheckResult(silences=silences)
@@ -67,4 +67,4 @@ def test_every_field_of_a_check_result_has_a_stored_key() -> None:
     for each in codecs:
         assert is_dataclass(each._record_type)  # noqa: SLF001
         unstored = {field.name for field in fields(each._record_type)} - set(each._keys)  # noqa: SLF001
-        assert unstored <= {"silences", "move_emails", "revision"}  # These are separate attributes.
+        assert unstored <= {"silences"}  # Each silence is a separate attribute.

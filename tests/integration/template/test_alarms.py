@@ -1,36 +1,26 @@
-"""Tests for the metrics, descriptions and cost of the template's CloudWatch alarms."""
+"""Tests for the template's CloudWatch alarms: when they fire, what they say and what they cost."""
 
 from __future__ import annotations
 
-import json
 import re
 import time
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import pytest
-from eip_arbiter.aws.telemetry import ALARM_METRICS, PowertoolsTelemetry
 
 from tests.integration.template.translated import ROOT, SECTIONS, properties
+from tests.support.cluster_driver import Cluster
 from tools.acceptance.plan import COST_ITEMS
 from tools.lab.emulator.alarms import Alarms
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.metrics import Metric, Metrics
 
-GAUGES = {"Unchecked"}
-"""The metrics that the reconciler emits every minute and that have an alarm."""
+MAX_METRICS_PER_ALARM = 10
+"""https://docs.aws.amazon.com/AmazonCloudWatch/latest/APIReference/API_PutMetricAlarm.html"""
 
-
-def emitted_metrics(capsys: pytest.CaptureFixture[str], metric: str) -> list[dict[str, Any]]:
-    """Return the embedded metric records that the shipped telemetry emits immediately."""
-    telemetry = PowertoolsTelemetry("the-stack")
-    if metric in GAUGES:
-        telemetry.gauges({metric: 1})
-    elif metric == "RejectedReports":
-        telemetry.rejected("stale", "a message")
-    else:
-        telemetry.count(metric, "web")
-    lines = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
-    return [line for line in lines if "_aws" in line]
+Minute = Sequence[tuple[Metric, float]]
+"""The data points that AWS and the functions publish in one minute."""
 
 
 def alarms(resources: dict[str, Any]) -> list[dict[str, Any]]:
@@ -39,54 +29,10 @@ def alarms(resources: dict[str, Any]) -> list[dict[str, Any]]:
     return found
 
 
-AWS_METRICS = {
-    ("AWS/Lambda", "Errors"),
-    ("AWS/Lambda", "Throttles"),
-    ("AWS/Lambda", "AsyncEventsDropped"),
-    ("AWS/Lambda", "DestinationDeliveryFailures"),
-    ("AWS/Events", "FailedInvocations"),
-    ("AWS/SQS", "NumberOfMessagesSent"),
-}
-"""The metrics that have an alarm and that AWS itself emits."""
-
-
 def alarm_metrics(alarm: dict[str, Any]) -> list[dict[str, Any]]:
     """Return the metrics of an alarm, each with its namespace, name and dimensions."""
     parts = [m["MetricStat"]["Metric"] for m in alarm.get("Metrics", []) if "MetricStat" in m]
     return parts or [alarm]
-
-
-def uses_aws_metrics(alarm: dict[str, Any]) -> bool:
-    return {(str(m["Namespace"]), m["MetricName"]) for m in alarm_metrics(alarm)} <= AWS_METRICS
-
-
-def custom_alarms(resources: dict[str, Any]) -> list[dict[str, Any]]:
-    """Return the alarms on metrics that the Lambda functions emit."""
-    return [a for a in alarms(resources) if not uses_aws_metrics(a)]
-
-
-def test_each_custom_alarm_uses_metric_that_functions_emit(
-    resources: dict[str, Any], capsys: pytest.CaptureFixture[str]
-) -> None:
-    custom = custom_alarms(resources)
-    assert {alarm["MetricName"] for alarm in custom} == ALARM_METRICS | GAUGES | {"RejectedReports"}
-    for alarm in custom:
-        namespace = alarm["Namespace"]["Fn::Sub"].replace("${AWS::StackName}", "the-stack")
-        names = [dimension["Name"] for dimension in alarm["Dimensions"]]
-        matching = [
-            metric
-            for metric in emitted_metrics(capsys, alarm["MetricName"])
-            for directive in metric["_aws"]["CloudWatchMetrics"]
-            if directive["Namespace"] == namespace
-            and directive["Dimensions"] == [names]
-            and metric[names[0]] == "the-stack"
-        ]
-        assert alarm["Dimensions"] == [{"Name": "Stack", "Value": {"Ref": "AWS::StackName"}}]
-        assert len(matching) == 1
-        # Missing data is normal for a metric that is emitted only when an event occurs. For a
-        # gauge, missing data means that the reconciler is not running.
-        missing = "breaching" if alarm["MetricName"] in GAUGES else "notBreaching"
-        assert alarm["TreatMissingData"] == missing
 
 
 def test_each_alarm_notifies_topic_with_command_dashboard_and_runbook_section(
@@ -102,82 +48,15 @@ def test_each_alarm_notifies_topic_with_command_dashboard_and_runbook_section(
         assert command.startswith(("aws ", "eip-arbiter "))
         assert dashboard_url.endswith("#dashboards:name=${CloudWatchDashboard}")
         assert runbook.removeprefix("${Runbook}") in SECTIONS
-        assert alarm["ComparisonOperator"] == "GreaterThanThreshold"
-        assert alarm["Threshold"] == 0
+        assert len(alarm_metrics(alarm)) <= MAX_METRICS_PER_ALARM
 
 
-def test_alarm_on_aws_metric_refers_to_resource_of_stack(
-    resources: dict[str, Any],
-) -> None:
-    aws_alarms = [a for a in alarms(resources) if uses_aws_metrics(a)]
-    assert len(aws_alarms) == 4
-    resource_types = {
-        "AWS/Lambda": "AWS::Lambda::Function",
-        "AWS/SQS": "AWS::SQS::Queue",
-        "AWS/Events": "AWS::Events::Rule",
-    }
-    for metric in (metric for alarm in aws_alarms for metric in alarm_metrics(alarm)):
-        *bus, (_, value) = [(d["Name"], d["Value"]) for d in metric["Dimensions"]]
-        uses_arn_suffix = "Fn::Select" in value
-        # For a rule on a custom bus, the name is taken from the end of the rule's ARN.
-        target = re.findall(r"'(?:Ref|Fn::GetAtt)': \[?'(\w+)", str(value))[0]
-        assert resources[target]["Type"] == resource_types[metric["Namespace"]]
-        on_bus = "EventBusName" in resources[target]["Properties"]
-        assert bus == ([("EventBusName", {"Ref": "Bus"})] if on_bus else [])
-        assert uses_arn_suffix == on_bus
-
-
-def test_otherwise_invisible_failures_have_alarms(resources: dict[str, Any]) -> None:
-    monitored = {
-        (metric["MetricName"], str(metric["Dimensions"]))
-        for alarm in alarms(resources)
-        for metric in alarm_metrics(alarm)
-    }
-    names = [name for name, _ in monitored]
-    rules = [r for r in resources.values() if r["Type"] == "AWS::Events::Rule"]
-    # ReconcilerAlarm covers the schedule rule, because that alarm treats missing data as breaching.
-    assert names.count("FailedInvocations") == len(rules) - 1
-    assert names.count("AsyncEventsDropped") == 2, (
-        "expected one for each function that receives events"
-    )
-    assert {"Throttles", "RejectedReports"} <= set(names)
-
-
-def functions_with_a_destination(resources: dict[str, Any]) -> set[str]:
-    return {
-        resource["Properties"]["FunctionName"]["Ref"]
-        for resource in resources.values()
-        if resource["Type"] == "AWS::Lambda::EventInvokeConfig"
-        and resource["Properties"]["DestinationConfig"]
-    }
-
-
-@pytest.mark.parametrize("metric", ["AsyncEventsDropped", "DestinationDeliveryFailures"])
-def test_each_function_with_destination_has_alarm_for_undelivered_events(
-    resources: dict[str, Any], metric: str
-) -> None:
-    monitored = {
-        part["Dimensions"][0]["Value"]["Ref"]
-        for alarm in alarms(resources)
-        for part in alarm_metrics(alarm)
-        if part["MetricName"] == metric
-    }
-    assert monitored == functions_with_a_destination(resources) != set()
-
-
-def test_dropped_events_alarm_names_most_common_cause_first(
-    resources: dict[str, Any],
-) -> None:
-    """Lambda drops an event whose last attempt failed, so without retries every error is a drop."""
-    assert properties(resources, "ArbitrationEventInvokeConfig")["MaximumRetryAttempts"] == 0
-    text, _ = properties(resources, "EventsDroppedAlarm")["AlarmDescription"]["Fn::Sub"]
-    first, second, *_ = text.split(". ")
-    assert "fail" in first
-    assert "ArbitrationErrorsAlarm" in second
+def test_arbiter_alarm_leads_to_the_manual_move(resources: dict[str, Any]) -> None:
+    """During an outage of DynamoDB or Lambda, this alarm is the only email that operators get."""
+    text, _ = properties(resources, "ArbiterAlarm")["AlarmDescription"]["Fn::Sub"]
+    (title,) = re.findall(r'runbook section "(.+?)"', text)
     runbook = (ROOT / "docs/runbook.md").read_text()
-    section = runbook.partition("### EventsDroppedAlarm\n")[2].partition("\n### ")[0]
-    assert section.index("failed") < section.index("too old")
-    assert section.index("arbitrationerrorsalarm") < section.index("role")
+    assert "aws ec2 associate-address" in runbook.partition(f"## {title}\n")[2].split("\n## ")[0]
 
 
 def test_documented_cost_counts_each_alarm_metric(
@@ -194,14 +73,126 @@ def test_documented_cost_counts_each_alarm_metric(
     assert planned.description == f"alarms on {metric_count} metrics"
 
 
-def test_alarms_evaluate_late_data_points(resources: dict[str, Any]) -> None:
-    for alarm in alarms(resources):
-        needed = alarm.get("DatapointsToAlarm", alarm["EvaluationPeriods"])
-        assert alarm["EvaluationPeriods"] >= needed + 2 or needed > 1
-    # CloudWatch metrics are delayed by up to 15 minutes for a queue that was inactive.
-    dead_letters_alarm = properties(resources, "DeadLettersAlarm")
-    assert dead_letters_alarm["EvaluationPeriods"] * dead_letters_alarm["Period"] >= 2 * 15 * 60
-    assert dead_letters_alarm["DatapointsToAlarm"] == 1
+def list_emails(
+    aws: AwsEmulator, minutes: Sequence[Minute], late_minutes: int = 0
+) -> list[tuple[int, str]]:
+    """Replay minutes to the alarms of a new stack. Return the minute and alarm of each email.
+
+    The metrics that the functions write to their logs arrive `late_minutes` late.
+    """
+    metrics, emails = Metrics(), list[tuple[int, str]]()
+    metrics.delay_seconds[f"EipArbiter/{aws.context.name}"] = late_minutes * 60 + 1
+    cloudwatch = Alarms(
+        metrics, lambda _topic, subject, _text: emails.append((number, subject)), lambda _: None
+    )
+    for name, resource in aws.stack.resources.items():
+        if resource.type == "AWS::CloudWatch::Alarm":
+            cloudwatch.add(name, resource.properties)
+    created_at = time.time()
+    for number, minute in enumerate(minutes):
+        now = created_at + number * 60
+        for metric, value in minute:
+            metrics.put(metric, value, now)
+        cloudwatch.evaluate(now)
+    return [(number, subject.removeprefix("ALARM: ").strip('"')) for number, subject in emails]
+
+
+def record(aws: AwsEmulator, *activities: Callable[[], object]) -> Minute:
+    """Run the activities on the deployed stack, and return the data points that they publish."""
+    points = list[tuple[Metric, float]]()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(aws.metrics, "put", lambda metric, value, _at: points.append((metric, value)))
+        for activity in activities:
+            activity()
+    return points
+
+
+def record_minute(cluster: Cluster) -> Minute:
+    """Return the data points of one report from each node and one reconciler run."""
+    return record(
+        cluster.aws,
+        lambda: cluster.send(cluster.runs("n1")),
+        lambda: cluster.send(cluster.stands_by("n2")),
+        lambda: cluster.aws.invoke("Reconciler", {}),
+    )
+
+
+@pytest.fixture(scope="module")
+def healthy(shared_cluster: Cluster) -> Minute:
+    return record_minute(shared_cluster)
+
+
+@pytest.mark.parametrize("late_minutes", [0, 2])
+def test_healthy_stack_fires_no_alarm(aws: AwsEmulator, healthy: Minute, late_minutes: int) -> None:
+    assert list_emails(aws, [healthy] * 30, late_minutes) == []
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [
+        pytest.param({"service": "dynamodb"}, id="DynamoDB is down"),
+        pytest.param({"service": "dynamodb", "principal": "Arbitration"}, id="reports fail"),
+        pytest.param({"service": "dynamodb", "principal": "Reconciler"}, id="runs fail"),
+        pytest.param({"service": "ec2", "principal": "Reconciler"}, id="tag scans fail"),
+    ],
+)
+def test_failure_fires_only_arbiter_alarm_and_only_if_it_lasts(
+    aws: AwsEmulator,
+    shared_cluster: Cluster,
+    healthy: Minute,
+    fault: dict[str, Any],
+) -> None:
+    aws.faults.set("error", **fault)
+    failing = record_minute(shared_cluster)
+    assert list_emails(aws, [healthy] * 10 + [failing] * 20) == [(13, "ArbiterAlarm")]
+    assert list_emails(aws, [healthy] * 10 + [failing] * 2 + [healthy] * 10) == []
+
+
+def test_lambda_outage_fires_only_arbiter_alarm(aws: AwsEmulator, healthy: Minute) -> None:
+    """No function runs, so no metric has data."""
+    assert list_emails(aws, [healthy] * 10 + [[]] * 20) == [(15, "ArbiterAlarm")]
+
+
+def test_stopped_schedule_fires_arbiter_alarm_although_reports_are_processed(
+    aws: AwsEmulator, shared_cluster: Cluster, healthy: Minute
+) -> None:
+    only_reports = record(aws, lambda: shared_cluster.send(shared_cluster.runs("n1")))
+    assert list_emails(aws, [healthy] * 10 + [only_reports] * 20) == [(13, "ArbiterAlarm")]
+
+
+@pytest.mark.parametrize(
+    ("function", "name"),
+    [
+        ("Arbitration", "Errors"),
+        ("Arbitration", "Throttles"),
+        ("Arbitration", "AsyncEventsDropped"),
+        ("ArbitrationUrgent", "Errors"),
+        ("ArbitrationUrgent", "Throttles"),
+    ],
+)
+def test_each_failure_metric_of_lambda_fires_arbiter_alarm(
+    aws: AwsEmulator, healthy: Minute, function: str, name: str
+) -> None:
+    metric = Metric.of("AWS/Lambda", name, FunctionName=aws.functions.get(function).spec.name)
+    failing = [*healthy, (metric, 1)]
+    assert list_emails(aws, [healthy] * 10 + [failing] * 20) == [(13, "ArbiterAlarm")]
+    assert list_emails(aws, [healthy] * 10 + [failing] + [healthy] * 10) == []
+
+
+def test_undelivered_reports_fire_arbiter_alarm(aws: AwsEmulator, healthy: Minute) -> None:
+    bus, rule = aws.stack.resources["ArbitrationNodeReport"].ref.split("|")
+    metric = Metric.of("AWS/Events", "FailedInvocations", EventBusName=bus, RuleName=rule)
+    failing = [*healthy, (metric, 1)]
+    assert list_emails(aws, [healthy] * 10 + [failing] * 20) == [(13, "ArbiterAlarm")]
+
+
+@pytest.mark.parametrize("late_minutes", [0, 2])
+def test_one_failed_delivery_fires_only_notifications_alarm(
+    aws: AwsEmulator, shared_cluster: Cluster, healthy: Minute, late_minutes: int
+) -> None:
+    aws.faults.set("error", principal="Reconciler", operation="PutEvents")
+    minutes = [healthy] * 10 + [record_minute(shared_cluster)] + [healthy] * 10
+    assert [alarm for _, alarm in list_emails(aws, minutes, late_minutes)] == ["NotificationsAlarm"]
 
 
 @pytest.mark.parametrize(
@@ -215,20 +206,9 @@ def test_alarms_evaluate_late_data_points(resources: dict[str, Any]) -> None:
         pytest.param(range(20), [25], id="stops later"),
     ],
 )
-def test_new_stack_sends_alarm_email_only_if_reconciler_is_not_running(
-    module_aws: AwsEmulator, running_minutes: range, alarm_minutes: list[int]
+def test_new_stack_without_reports_sends_alarm_email_only_if_reconciler_is_not_running(
+    aws: AwsEmulator, running_minutes: range, alarm_minutes: list[int]
 ) -> None:
-    metrics, emails = Metrics(), list[tuple[int, str]]()
-    cloudwatch = Alarms(
-        metrics, lambda _topic, subject, _text: emails.append((minute, subject)), lambda _: None
-    )
-    for name, resource in module_aws.stack.resources.items():
-        if resource.type == "AWS::CloudWatch::Alarm":
-            cloudwatch.add(name, resource.properties)
-    stack, created_at = module_aws.context.name, time.time()
-    for minute in range(40):
-        now = created_at + minute * 60
-        if minute in running_minutes:
-            metrics.put(Metric.of(f"EipArbiter/{stack}", "Unchecked", Stack=stack), 0, now)
-        cloudwatch.evaluate(now)
-    assert emails == [(minute, 'ALARM: "ReconcilerAlarm"') for minute in alarm_minutes]
+    run = record(aws, lambda: aws.invoke("Reconciler", {}))
+    minutes = [run if number in running_minutes else [] for number in range(40)]
+    assert list_emails(aws, minutes) == [(number, "ArbiterAlarm") for number in alarm_minutes]

@@ -36,7 +36,7 @@ def test_report_rule_does_not_match_notifications(resources: dict[str, Any], pat
     assert not patterns.matches(rule_for(resources, "eip-arbiter.node/")["EventPattern"], event)
 
 
-def test_day_of_alternating_failures_moves_ip_each_time_and_sends_six_notifications() -> None:
+def test_day_of_alternating_failures_moves_ip_each_time_and_says_how_often() -> None:
     current, notifications = address(), []
     for minute in range(1_440):
         failed, other = (1, 2) if current.holder == N1 else (2, 1)
@@ -51,10 +51,9 @@ def test_day_of_alternating_failures_moves_ip_each_time_and_sends_six_notificati
         detail = build_move_notification(
             snapshot(at=current), current, None, grant.facts.reason
         ).detail
-        if not detail.get("quiet"):
-            notifications.append(detail["details"])
-    assert len(notifications) == 6
-    assert re.findall(r"moved (\d+) times", " ".join(notifications)) == ["3", "10", "100", "1000"]
+        notifications.append(detail["details"])
+    counts = re.findall(r"moved (\d+) times", " ".join(notifications))
+    assert counts == [str(count) for count in range(3, 1_441)]
 
 
 def test_dashboard_searches_only_for_emitted_metrics(
@@ -64,7 +63,8 @@ def test_dashboard_searches_only_for_emitted_metrics(
     searches = re.findall(
         r"SEARCH\('\{(.+?),(\w+)\} MetricName=\"(\w+)\"", body.replace('\\"', '"')
     )
-    assert len(searches) == body.count("SEARCH(") >= 4
+    assert len(searches) == body.count("SEARCH(")
+    assert {"Moves", "MoveTime"} <= {metric for _, _, metric in searches}
     for namespace, dimension, metric in searches:
         # CloudWatch requires quotes around a name with non-alphanumeric characters, such as "-".
         assert namespace == '"EipArbiter/${AWS::StackName}"'

@@ -160,14 +160,15 @@ def test_function_roles_allow_exactly_the_required_actions(resources: dict[str, 
     logs |= {"kms:Decrypt", "kms:DescribeKey", "kms:GenerateDataKey"}  # Only with KmsKeyArn.
     table = {"dynamodb:GetItem", "dynamodb:PutItem", "dynamodb:UpdateItem"}
     routes = READ_ROUTES | CHANGE_ROUTES | {"sts:AssumeRole"}
-    common = logs | table | DESCRIBE | MOVE | routes | {"events:PutEvents", "sns:Publish"}
+    common = logs | table | DESCRIBE | MOVE | routes | {"events:PutEvents"}
     # An operator's command never registers a node, so the API does not describe instances.
     api_actions, batch_read = common - {"ec2:DescribeInstances"}, {"dynamodb:BatchGetItem"}
     assert actions(statements(resources, "ApiRole")) == api_actions | batch_read | {
         "sns:ListSubscriptionsByTopic",
         "dynamodb:Query",
     }
-    assert actions(statements(resources, "ReconcilerRole")) == common | batch_read
+    emails = {"dynamodb:Query", "sns:Publish"}  # The history provides the reason of a move.
+    assert actions(statements(resources, "ReconcilerRole")) == common | batch_read | emails
     assert actions(statements(resources, "ArbitrationRole")) == common | {"sqs:SendMessage"}
     writes = {"dynamodb:PutItem", "dynamodb:UpdateItem", "events:PutEvents", "sns:Publish"}
     writes.add("ec2:DisassociateAddress")
@@ -202,12 +203,12 @@ MOVE_EVENTS = {ADDRESS_MOVED}
 @pytest.mark.parametrize(
     ("role", "detail_types"),
     [
-        ("ArbitrationRole", MOVE_EVENTS | {PROBLEM_OPENED, PROBLEM_RESOLVED}),
+        ("ArbitrationRole", MOVE_EVENTS),
         ("ApiRole", MOVE_EVENTS),
         ("ReconcilerRole", MOVE_EVENTS | {PROBLEM_OPENED, PROBLEM_RESOLVED, HEARTBEAT}),
     ],
 )
-def test_functions_publish_only_their_own_events_and_only_to_alert_topic(
+def test_functions_publish_only_their_own_events(
     resources: dict[str, Any], role: str, detail_types: set[str]
 ) -> None:
     (put_events,) = [s for s in statements(resources, role) if s["Action"] == "events:PutEvents"]
@@ -216,7 +217,12 @@ def test_functions_publish_only_their_own_events_and_only_to_alert_topic(
     assert required_values["events:source"] == SOURCE
     assert set(as_list(required_values["events:detail-type"])) == detail_types
     assert put_events["Condition"]["Null"] == dict.fromkeys(required_values, "false")
-    (publish,) = [s for s in statements(resources, role) if s["Action"] == "sns:Publish"]
+
+
+def test_reconciler_sends_emails_only_to_alert_topic(resources: dict[str, Any]) -> None:
+    (publish,) = [
+        s for s in statements(resources, "ReconcilerRole") if s["Action"] == "sns:Publish"
+    ]
     assert publish["Resource"] == {"Ref": "AlertTopic"}
 
 

@@ -92,14 +92,11 @@ def test_managed_policies_keep_their_descriptions(resources: dict[str, Any]) -> 
         for name, r in resources.items()
         if r["Type"] == resource_type
     }
-    operator_description = (
-        "What a person needs for the command eip-arbiter and for the dashboard with its buttons"
-    )
     assert immutable == {
         "NodePolicy": {
             "Description": "What a cluster node may do; attach it to the instances' role"
         },
-        "OperatorPolicy": {"Description": operator_description},
+        "OperatorPolicy": {"Description": "Full access to the EIP Arbiter CLI and dashboard"},
         "ReadOnlyPolicy": {"Description": "Read-only access to the EIP Arbiter CLI and dashboard"},
     }
 

@@ -21,7 +21,7 @@ from typing import Any, Literal
 
 from eip_agent.cluster import Failure
 
-from tests.simulation.model.clock import Event, Loop, Timer
+from tests.simulation.model.clock import EPOCH_SECONDS, Event, Loop, Timer
 
 MONITOR_SECONDS = 10.0
 FENCING_SECONDS = (2.0, 10.0)
@@ -460,7 +460,7 @@ class Pacemaker:
             host.states[part] = "started" if state == "starting" else "stopped"
             if state == "starting" and host.broken_starts and part == self.options.parts[-1]:
                 host.states[part] = "failed"
-                host.failures[part] = Failure(part, 1_000_000, is_start=True)
+                self._record_failure(host, Failure(part, 1_000_000, is_start=True))
             self._log(f"{host.name}: {part} is {host.states[part]}")
             host.alert.set()
 
@@ -473,8 +473,13 @@ class Pacemaker:
         for part in [part for part, state in host.states.items() if state == "crashed"]:
             earlier = host.failures.get(part, Failure(part, 0))
             host.states[part] = "failed"
-            host.failures[part] = earlier._replace(fail_count=earlier.fail_count + 1)
+            self._record_failure(host, earlier._replace(fail_count=earlier.fail_count + 1))
         host.alert.set()
+
+    def _record_failure(self, host: Host, failure: Failure) -> None:
+        host.failures[failure.resource] = failure._replace(
+            failed_at=int(self._loop.now + EPOCH_SECONDS), monitor_seconds=MONITOR_SECONDS
+        )
 
     def _fence_unclean_hosts(self, partition: Partition) -> None:
         for target in self.list_unclean(partition) if self.has_quorum(partition) else ():

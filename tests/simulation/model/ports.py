@@ -7,10 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from eip_arbiter.arbitration.notifications import EVENT, Notification
+from eip_arbiter.arbitration.notifications import Notification
 from eip_arbiter.aws.ec2 import Ec2, Providers
 from eip_arbiter.decision.models import (
     ELASTIC_IP,
@@ -54,6 +53,7 @@ class ObservedStore(MemoryStore):
         checks: The result of each cluster's last health check.
         cluster_ids: The clusters that the reconciler has recorded.
         last_run_ms: When the reconciler last ran.
+        run_until_ms: Until when that run excludes other runs, or 0 if it has ended.
     """
 
     def __init__(self, region: Region) -> None:
@@ -61,7 +61,7 @@ class ObservedStore(MemoryStore):
         self._region = region
         self.checks: dict[str, CheckResult] = {}
         self.cluster_ids: frozenset[str] = frozenset()
-        self.last_run_ms = 0
+        self.last_run_ms = self.run_until_ms = 0
 
     def record_report(self, report: NodeReport, received_at_ms: int, late_ms: int = 0) -> Any:
         before = self.read(report.cluster_id)
@@ -91,9 +91,18 @@ class ObservedStore(MemoryStore):
             self._region.observer.on_move_confirmed(address)
         return outcome
 
-    def save_outage_flag(self, cluster_id: str, *, has_outage: bool) -> None:
-        if state := self.read(cluster_id):
-            self._clusters[cluster_id] = replace(state, has_outage=has_outage)
+    def begin_run(self, at_ms: int, until_ms: int) -> bool:
+        if self.run_until_ms > at_ms:
+            return self.last_run_ms == at_ms  # A retry recognizes its own write.
+        self.last_run_ms, self.run_until_ms = at_ms, until_ms
+        return True
+
+    def end_run(self, at_ms: int) -> None:
+        if self.last_run_ms == at_ms:
+            self.run_until_ms = 0
+
+    def save_check(self, cluster_id: str, result: CheckResult) -> None:
+        self.checks[cluster_id] = result
 
 
 class DynamoDbPort(SimulatedClient):
@@ -145,22 +154,8 @@ class DynamoDbPort(SimulatedClient):
     def read_last_run(self) -> int:
         return self._call(lambda store: store.last_run_ms)
 
-    def record_run(self, at_ms: int) -> int:
-        previous_ms = self.read_last_run()
-        self.invocation().store.last_run_ms = at_ms
-        return previous_ms
-
     def read_last_check(self, cluster_id: str) -> CheckResult:
         return self._call(lambda store: store.checks.get(cluster_id, CheckResult()))
-
-    def save_check(self, cluster_id: str, result: CheckResult) -> bool:
-        def write(store: ObservedStore) -> bool:
-            if store.checks.get(cluster_id, result).revision != result.revision:
-                return False
-            store.checks[cluster_id] = replace(result, revision=result.revision + 1)
-            return True
-
-        return self._call(write)
 
 
 class Ec2Port(SimulatedClient):
@@ -310,7 +305,7 @@ class Ec2Port(SimulatedClient):
 
 
 class FakeNotifier:
-    """Shows the arbiter's events to the observer, and discards its emails."""
+    """Shows the arbiter's events to the observer."""
 
     def __init__(self, region: Region) -> None:
         self._region = region
@@ -321,9 +316,17 @@ class FakeNotifier:
 
     def flush(self) -> bool:
         waiting, self._waiting = self._waiting, []
-        return all(self.send(notification, EVENT) for notification in waiting)
+        return all(map(self.send, waiting))
 
-    def send(self, notification: Notification, channel: str) -> bool:
-        if channel == EVENT:
-            self._region.observer.on_notification(notification)
+    def send(self, notification: Notification) -> bool:
+        self._region.observer.on_notification(notification)
+        return True
+
+
+class FakeMailer:
+    """Discards the reconciler's emails. The observer checks the events instead."""
+
+    def send(
+        self, _changes: Mapping[str, Sequence[Notification]], _down_ids: Sequence[str], /
+    ) -> bool:
         return True

@@ -19,7 +19,6 @@ from eip_arbiter.config import read_settings
 from eip_arbiter.decision.models import ELASTIC_IP, ClusterState
 from eip_arbiter.health.models import CheckResult
 from eip_arbiter.ports import Ec2Error
-from eip_arbiter.reconciler.delivery import AlertSender
 from eip_arbiter.reconciler.loop import Reconciler
 from eip_contract.report import NodeReport
 from eip_contract.state import ClusterStatus
@@ -30,7 +29,13 @@ from tests.simulation.model.ec2 import ModelEc2
 from tests.simulation.model.error_rates import ErrorRates
 from tests.simulation.model.lambda_runtime import Invocation, Killed, ServiceError, get_invocation
 from tests.simulation.model.memory_store import to_status
-from tests.simulation.model.ports import DynamoDbPort, Ec2Port, FakeNotifier, ObservedStore
+from tests.simulation.model.ports import (
+    DynamoDbPort,
+    Ec2Port,
+    FakeMailer,
+    FakeNotifier,
+    ObservedStore,
+)
 from tests.simulation.model.route_client import create_mover_provider, create_reconciler_provider
 from tests.simulation.model.routes import RouteTables
 from tests.support.lambda_context import FakeLambdaContext
@@ -115,18 +120,13 @@ class Region:
             clock=self._read_clock_ms,
             notifier=FakeNotifier(self),
         )
-        sender = AlertSender(arbiter, table)
-        self._arbitration = ArbitrationHandler(
-            arbiter,
-            encode_state_response,
-            lambda state, may_retry: sender.check_outages(state, "", may_retry=may_retry),
-        )
+        self._arbitration = ArbitrationHandler(arbiter, encode_state_response)
 
         def sleep(seconds: float) -> None:
             ec2.wait(ec2.invocation(), seconds)
 
         self._dependencies = Dependencies(arbiter, table, ec2, sleep=sleep)
-        self._reconciler = Reconciler(arbiter, ec2, table, lambda _: None, sleep=sleep)
+        self._reconciler = Reconciler(arbiter, ec2, table, lambda _: None, sleep, FakeMailer())
         loop.at(RECONCILER_INTERVAL_SECONDS * rng.random(), self._run_reconciler)
 
     def put_report(self, report: NodeReport, delay_seconds: float = 0.0) -> None:

@@ -124,7 +124,7 @@ def test_event_latency_is_read_for_the_node_report_rule(run: Run) -> None:
 
 
 def test_alarm_check_passes_only_for_the_state_change_that_it_triggered(run: Run) -> None:
-    name = run.stacks.get_resources(run.names.arbiter_stack)["EventsLostAlarm"]
+    name = run.stacks.get_resources(run.names.arbiter_stack)["NotificationsAlarm"]
     topic = run.stacks.get_outputs(run.names.arbiter_stack)["AlertTopicArn"]
     run.client("sns").publish(TopicArn=topic, Message=f"{name}: no data points")
     impatient = replace(run, timing=replace(SHORT, propagation_timeout=0.5))
@@ -143,7 +143,7 @@ def test_metrics_check_repeats_the_dashboards_queries_until_moves_appear(run: Ru
             body = run.client("cloudwatch").get_dashboard(**request)["DashboardBody"]
             return {"DashboardBody": body}
         queries = {query["Label"]: query for query in request["MetricDataQueries"]}
-        assert sum('"EipArbiter/eip-acceptance"' in q["Expression"] for q in queries.values()) == 4
+        assert sum('"EipArbiter/eip-acceptance"' in q["Expression"] for q in queries.values()) == 5
         return {"MetricDataResults": [{"Id": queries["moves"]["Id"], "Values": [next(counts)]}] * 2}
 
     patient = replace(run, timing=replace(SHORT, metric_timeout=60))

@@ -58,14 +58,14 @@ CASES = {
         "status_leaves_ok",
     ),
     "no status": (build(20, 205), build(20, 205, statuses=[]), "status_is_available"),
-    "no alert": (build(gaps=[gap(0, 32)]), build(gaps=[gap(0, 34)]), "down_opens"),
-    "late alert": (build(29, 205), build(31, 205), "down_opens"),
+    "no alert": (build(gaps=[gap(0, 92)]), build(gaps=[gap(0, 94)]), "down_opens"),
+    "late alert": (build(89, 205), build(91, 205), "down_opens"),
     "late detection": (
-        build(39, 205, detections=[10]),
-        build(39, 205, detections=[10], node_losses=[5]),
+        build(99, 205, detections=[10]),
+        build(99, 205, detections=[10], node_losses=[5]),
         "down_opens",
     ),
-    "no detection": (build(45, 205, detections=[]), build(47, 205, detections=[]), "down_opens"),
+    "no detection": (build(105, 205, detections=[]), build(107, 205, detections=[]), "down_opens"),
     "earlier outage": (build(20, 205, gaps=TWO_GAPS), build(20, 56, gaps=TWO_GAPS), "down_opens"),
     "reopening without a resolution": (
         build(alerts=[OPENED, Alert(50, "updated"), RESOLVED]),
@@ -83,11 +83,16 @@ CASES = {
         build(20, 100, unmonitored=[(0, 195)]),
         "down_stays_open",
     ),
-    "late resolution": (build(20, 229), build(20, 231), "down_resolves"),
+    "late resolution": (build(20, 289), build(20, 291), "down_resolves"),
+    "late resolution after a crash": (
+        build(20, 369, failed_monitors=[0]),
+        build(20, 371, failed_monitors=[0]),
+        "down_resolves",
+    ),
     "no resolution": (build(20, unreachable=[(210, inf)]), build(20), "down_resolves"),
     "open while disabled": (
-        build(20, 119, deliberate_stops=[(90, 195)]),
-        build(20, 121, deliberate_stops=[(90, 195)]),
+        build(20, 179, deliberate_stops=[(90, 195)]),
+        build(20, 181, deliberate_stops=[(90, 195)]),
         "down_resolves",
     ),
     "served client": (
@@ -96,8 +101,8 @@ CASES = {
         "no_false_down",
     ),
     "served client without AWS": (
+        build(gaps=[], alerts=[UNCONFIRMED, RESOLVED], unreachable=[(0, 200)], node_losses=[5]),
         build(20, 205, gaps=[], unreachable=[(0, 200)], node_losses=[5]),
-        build(20, 205, gaps=[], unreachable=[(0, 200)]),
         "no_false_down",
     ),
     "alert long after a gap": (
@@ -155,15 +160,12 @@ def test_check_counts_as_evaluated_only_if_it_could_fail(
 @pytest.mark.parametrize(
     ("changes", "deadline"),
     [
-        ({"recoveries": [(0, inf)]}, 120),
-        ({"recoveries": [(0, 10), (15, 40)]}, 70),
-        ({"recoveries": [(35, 200)]}, 30),
-        ({"switchovers": [0]}, 150),
-        ({"switchovers": [0], "aborts": [25]}, 55),
+        ({"recoveries": [(0, inf)]}, 90),
+        ({"switchovers": [0], "gaps": [gap(0, 300)]}, 210),
+        ({"switchovers": [0], "aborts": [25]}, 115),
         ({"unmonitored": [(0, 200)]}, 90),
-        ({"unmonitored": [(0, 10)]}, 40),
-        ({"unreachable": [(10, 50)]}, 80),
-        ({"stalls": [(10, 15), (100, 110)]}, 35),
+        ({"unreachable": [(10, 50)]}, 140),
+        ({"stalls": [(10, 15), (100, 110)]}, 95),
     ],
 )
 def test_alert_is_due_at_the_documented_time(changes: dict[str, Any], deadline: float) -> None:
@@ -192,7 +194,7 @@ def test_timeline_lists_changes_in_order() -> None:
         ("Problem Opened", {"is_unconfirmed": True}, ("opened", False)),
         ("Problem Opened", {"is_update": True}, ("updated", True)),
         ("Problem Resolved", {}, ("resolved", True)),
-        ("Problem Opened", {"kind": "node"}, None),
+        ("Problem Opened", {"kind": "no-standby"}, None),
     ],
 )
 def test_only_events_about_a_down_are_alerts(

@@ -177,6 +177,10 @@ def test_sum_of_metrics_is_missing_only_if_all_inputs_are_missing() -> None:
     harness.metrics.put(Metric.of("Own", "b"), 1, START + MINUTE)
     harness.alarms.evaluate(START + 2 * MINUTE)
     assert harness.alarms.by_name["sum"].state is ALARM
+    difference = [{**total, "Expression": "m0 - m1"}, *metrics]
+    harness.alarms.add("difference", {**properties, "EvaluationPeriods": 1, "Metrics": difference})
+    harness.alarms.evaluate(START + 2 * MINUTE)
+    assert harness.alarms.by_name["difference"].state is OK
     with pytest.raises(UnsupportedAlarmError, match="only the sum"):
         harness.alarms.add("x", {**properties, "Metrics": [{**total, "Expression": "a/b"}]})
     with pytest.raises(UnsupportedAlarmError, match="statistic"):

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import html
 import http.client
-import re
 from collections.abc import Callable, Iterator
 from typing import Any
 from urllib.parse import urlencode
@@ -14,9 +12,8 @@ import pytest
 from tests import ROOT
 from tools.lab.cluster.protocol import ClusterError
 from tools.lab.demo.fault_panel import FaultPanel
-from tools.lab.demo.pages import PageState, render_confirmation
 from tools.lab.demo.server import WidgetServer
-from tools.lab.demo.widget import Action, render_with_forms, sanitize_widget
+from tools.lab.demo.widget import render_with_forms, sanitize_widget
 from tools.lab.emulator.cloud import AwsEmulator
 
 
@@ -44,11 +41,6 @@ def send_request(
     return response.status, page
 
 
-def build_call_fields(server: WidgetServer) -> dict[str, str]:
-    arn = server.aws.functions.get("Api").spec.arn
-    return {"endpoint": arn, "payload": '{"action": "status", "cluster": "web"}'}
-
-
 def test_server_shows_the_widget_and_returns_404_for_other_paths(server: WidgetServer) -> None:
     status, page = send_request(server)
     assert status == 200
@@ -60,82 +52,46 @@ def test_server_shows_the_widget_and_returns_404_for_other_paths(server: WidgetS
     assert send_request(server, "/break", token=server.token, switch="partition")[0] == 404
 
 
-def test_action_shows_a_confirmation_and_then_the_response(server: WidgetServer) -> None:
-    fields = {
-        **build_call_fields(server),
-        "confirmation": "Really <b>? The cluster is healthy.",
-        "token": server.token,
-    }
-    status, page = send_request(server, "/confirm", **fields)
-    assert status == 200
-    assert "<h1>Really &lt;b&gt;?</h1><p>The cluster is healthy.</p>" in page
-    status, page = send_request(server, "/call", **fields)
-    assert status == 200
-    assert "none of its nodes has reported" in page
-
-
-def test_dialogs_preserve_the_theme_and_the_form_fields(server: WidgetServer) -> None:
-    dark, light = "background:#0f1b2a", "background:#fff"
-    hidden = '<input type="hidden" name="theme" value="dark">'
-    forms = '{"shown": "web"}'
-    fields = {**build_call_fields(server), "token": server.token, "forms": forms}
-    assert dark in send_request(server, "/?theme=dark")[1]
-    for path in ("/confirm", "/call"):
-        page = send_request(server, path, theme="dark", **fields)[1]
-        assert dark in page
-        assert hidden in page
-        assert f'name="forms" value="{html.escape(forms)}"' in page
-        page = send_request(server, path, theme="light", **fields)[1]
-        assert light in page
-        assert hidden not in page
+def test_links_preserve_the_theme(server: WidgetServer) -> None:
+    for theme, background in (("dark", "#0f1b2a"), ("light", "#fff")):
+        query = urlencode({"theme": theme, "call": '{"cluster": "web"}'})
+        page = send_request(server, f"/?{query}")[1]
+        assert f"background:{background};color" in page
+        assert f'<input type="hidden" name="theme" value="{theme}">' in page
 
 
 def test_form_fields_reach_the_function_as_in_cloudwatch(
     server: WidgetServer,
 ) -> None:
     query = urlencode({"forms": '{"shown": "web"}'})
-    assert "web cannot be read" in send_request(server, f"/?{query}")[1]
+    assert "its state cannot be read" in send_request(server, f"/?{query}")[1]
     query = urlencode({"forms": '{"shown": "web"}', "call": '{"cluster": ""}'})
     assert "A cluster appears within a minute" in send_request(server, f"/?{query}")[1]
     for invalid in ("[1]", "{", '"web"'):
         assert send_request(server, f"/?{urlencode({'forms': invalid, 'call': invalid})}")[0] == 200
 
 
-def test_confirmation_offers_no_before_yes() -> None:
-    page = render_confirmation(Action("arn:x", "{}", "Sure?"), PageState("the-token"))
-    assert re.findall("<button>([^<]*)</button>", page) == ["No", "Yes"]
-
-
 @pytest.mark.parametrize("token", ["", "wrong"])
 def test_post_without_the_csrf_token_is_rejected(server: WidgetServer, token: str) -> None:
-    invoked = len(server.aws.functions.invocations)
-    for path in ("/call", "/break"):
-        assert send_request(server, path, **build_call_fields(server), token=token)[0] == 403
-    assert len(server.aws.functions.invocations) == invoked
+    assert send_request(server, "/break", switch="partition", token=token)[0] == 403
 
 
 def test_request_with_a_foreign_host_header_is_rejected(server: WidgetServer) -> None:
     assert send_request(server, host="evil.example")[0] == 403
-    fields = {**build_call_fields(server), "token": server.token}
-    assert send_request(server, "/call", host="evil.example", **fields)[0] == 403
+    assert send_request(server, "/break", host="evil.example", token=server.token)[0] == 403
 
 
 BUTTON = '<span><button type="button">Go &lt;</button></span>'
-ACTION = (
-    '<cwdb-action action="call" display="popup" endpoint="arn:x" confirmation="Sure?">'
-    "{&quot;a&quot;: 1}</cwdb-action>"
-)
+ACTION = '<cwdb-action action="call" endpoint="arn:widget">{&quot;a&quot;: 1}</cwdb-action>'
 
 
 def test_button_and_its_action_become_one_form() -> None:
     widget = sanitize_widget(f"<p>a &amp; b</p><div>{BUTTON}{ACTION}</div><p>c</p>")
     page = render_with_forms(widget, "arn:widget", hidden_fields={"token": "t"})
     assert page == (
-        '<div><p>a &amp; b</p><div><form method="post" action="/confirm">'
+        '<div><p>a &amp; b</p><div><form method="get" action="/">'
         '<input type="hidden" name="token" value="t">'
-        '<input type="hidden" name="endpoint" value="arn:x">'
-        '<input type="hidden" name="payload" value="{&quot;a&quot;: 1}">'
-        '<input type="hidden" name="confirmation" value="Sure?">'
+        '<input type="hidden" name="call" value="{&quot;a&quot;: 1}">'
         '<span><button type="submit">Go &lt;</button></span></form></div><p>c</p></div>'
     )
 
@@ -144,11 +100,8 @@ def test_action_without_an_element_or_with_a_foreign_endpoint_is_rejected() -> N
     for markup in (f"<div>{ACTION}</div>", f"<div>text{ACTION}</div>"):
         with pytest.raises(ValueError, match="no element directly precedes"):
             render_with_forms(sanitize_widget(markup), "arn:widget", hidden_fields={})
-    replaces = ACTION.replace('display="popup" ', "")
-    with pytest.raises(ValueError, match="would replace the widget"):
-        render_with_forms(
-            sanitize_widget(f"<div>{BUTTON}{replaces}</div>"), "arn:widget", hidden_fields={}
-        )
+    with pytest.raises(ValueError, match="is not the widget's function"):
+        render_with_forms(sanitize_widget(f"{BUTTON}{ACTION}"), "arn:other", hidden_fields={})
 
 
 @pytest.mark.parametrize(
@@ -156,7 +109,7 @@ def test_action_without_an_element_or_with_a_foreign_endpoint_is_rejected() -> N
     [
         ("<p>a</p><script>alert(1)</script>", "script"),
         ('<p>a</p><iframe src="x"></iframe>', "iframe"),
-        ('<svg><use href="#x"></use></svg>', "use"),
+        ('<p><use href="#x"></use></p>', "use"),
         ('<p onclick="x()">a</p>', "p onclick"),
         ('<p style="javascript:x()">a</p>', "p style"),
         ("<style>p{color:red}</style><p>a</p>", "leading style"),

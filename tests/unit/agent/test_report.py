@@ -121,17 +121,13 @@ def test_ip_that_another_resource_agent_moves_is_reported() -> None:
     assert node.run(1).report.externally_managed == ("eip",)
 
 
-def test_interruption_is_recovering_only_while_pacemaker_acts() -> None:
+def test_interruption_keeps_counting_while_pacemaker_acts() -> None:
     node = Node().run(1)
     node.place()
     node.set_cluster(is_in_transition=True)
     service = node.run(30.5).resource.service
     assert service
-    assert (service.interrupted_for_ms, service.is_recovering) == (30_000, True)
-    node.set_cluster(is_in_transition=False)
-    service = node.run(7).resource.service
-    assert service
-    assert not service.is_recovering
+    assert service.interrupted_for_ms == 30_000
 
 
 @pytest.mark.parametrize("stored", [(1000, 7), (9999, 0)], ids=["quick restart", "clock error"])

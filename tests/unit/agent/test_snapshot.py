@@ -5,28 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from eip_agent.cluster import ClusterError, Failure, Mode
+from eip_agent.cluster import ClusterError, Mode
 from eip_agent.snapshot import Task, record_status
 from eip_contract.state import NodeStatus
 
 from tests.unit.agent.harness import N1, N2, Node
 
 DISCONNECTED = ClusterError("not connected", is_disconnected=True)
-
-
-def crash(node: Node, times: int, interval_seconds: float) -> None:
-    """Let `app` fail repeatedly on n1. Each restart takes a second."""
-    for fail_count in range(1, times + 1):
-        node.set_service(failures={"n1": (Failure("app", fail_count),)})
-        node.place(n1="started", app="starting")
-        node.run(1)
-        node.place(n1="started")
-        node.run(interval_seconds - 1)
-
-
-def get_service_state(node: Node) -> str:
-    assert node.resource.service
-    return node.resource.service.get_instance("n1", "eip").state
 
 
 @pytest.mark.parametrize("active", ["n1", "n2"])
@@ -117,39 +102,6 @@ def test_service_is_not_interrupted_unless_it_is_known_to_be_down(app: str) -> N
     service = node.run(30).resource.service
     assert service
     assert service.interrupted_for_ms == 0
-
-
-def test_crash_loop_is_one_interruption_until_the_service_is_stable() -> None:
-    node = Node("n1").run(1)
-    crash(node, times=5, interval_seconds=10)
-    service = node.run(1).resource.service
-    assert service
-    assert (get_service_state(node), service.is_recovering) == ("failed", True)
-    assert service.interrupted_for_ms >= 20_000
-    assert get_service_state(node.run(20)) == "running"
-
-
-def test_occasional_crashes_are_no_crash_loop() -> None:
-    node = Node("n1").run(1)
-    crash(node, times=3, interval_seconds=120)
-    node.set_service(failures={"n1": (Failure("app", 4),)})
-    assert get_service_state(node.run(1)) == "running"
-
-
-def test_old_fail_count_is_no_crash_loop() -> None:
-    node = Node("n1")
-    node.set_service(failures={"n1": (Failure("app", 50),)})
-    assert get_service_state(node.run(5)) == "running"
-    assert node.resource.failed_resource == "app"
-
-
-def test_failover_ends_the_interruption_of_a_crash_loop_immediately() -> None:
-    node = Node("n1")
-    crash(node, times=4, interval_seconds=5)
-    node.place(n2="started")
-    service = node.run(0).resource.service
-    assert service
-    assert (service.interrupted_for_ms, service.is_recovering) == (0, False)
 
 
 def test_older_state_is_ignored_unless_the_table_is_new() -> None:

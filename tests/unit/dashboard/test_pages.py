@@ -11,21 +11,17 @@ from typing import Any
 
 import pytest
 from eip_arbiter.dashboard.components import STYLE
-from eip_arbiter.dashboard.pages import (
-    MAX_EXPANDED_HEALTHY_CLUSTERS,
-    MAX_OVERVIEW_CLUSTERS,
-    build_node_labels,
-)
+from eip_arbiter.dashboard.pages import MAX_OVERVIEW_CLUSTERS
 from eip_arbiter.decision.models import HistoryEntry, Membership
 from eip_arbiter.health.checker import ClusterRecord
+from eip_arbiter.health.models import MAX_RUN_GAP_MS, CheckResult
 from eip_arbiter.ports import StoreError
 from eip_contract.report import ResourceState
 from eip_contract.service import ServiceInstance, ServiceStatus
-from eip_contract.validation import NAME_PATTERN
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.support.builders import N1, N2, N3, NOW, address
+from tests.support.builders import N1, N2, NOW, address
 from tests.support.fake_fleet import (
     ARN,
     FakeFleet,
@@ -73,26 +69,54 @@ def labels(widget: Widget) -> list[str]:
     return [node.get_text() for node in widget.root.walk() if node.tag == "button"]
 
 
-def actions(widget: Widget) -> dict[str, tuple[dict[str, Any], str]]:
-    """Return the request and the confirmation prompt of each button, keyed by its label."""
-    action_nodes = [node for node in widget.root.walk() if node.tag == ACTION]
-    button_actions = [
-        (json.loads(a.get_text()), a.attributes.get("confirmation", "")) for a in action_nodes
-    ]
-    return dict(zip(labels(widget), button_actions, strict=True))
+def links(widget: Widget) -> dict[str, dict[str, Any]]:
+    """Return the payload of each link, by its label."""
+    payloads = [json.loads(node.get_text()) for node in widget.root.walk() if node.tag == ACTION]
+    return dict(zip(labels(widget), payloads, strict=True))
 
 
+def commands(widget: Widget) -> list[str]:
+    return [node.get_text() for node in widget.root.walk() if node.tag == "code"]
+
+
+def rows(widget: Widget) -> list[list[str]]:
+    """Return the text of each cell, for all table rows except the headers."""
+    table_rows = (node.children for node in widget.root.walk() if node.tag == "tr")
+    return [[" ".join(_texts(cell)) for cell in row] for row in table_rows if row[0].tag == "td"]
+
+
+class FailingFleet(FakeFleet):
+    """A fake fleet whose list of clusters cannot be read."""
+
+    def list_cluster_ids(self) -> frozenset[str]:
+        raise StoreError("DynamoDB did not respond")
+
+
+OPTIONS = "--stack eip-arbiter --region eu-central-1"
+ENTRIES = [HistoryEntry("web", 1, "*", 0, NOW - n, "note", f"<{n}>", "") for n in range(128)]
+LONG_HISTORY = build_fleet(build_cluster("web"), lines={"web": ENTRIES})
 PAGES = {
+    "older history": page(LONG_HISTORY, f"web/{ENTRIES[10].position}"),
     "the fleet": page(build_fleet(*build_unhealthy_clusters(), *build_healthy_clusters(295))),
     "one cluster": page(build_fleet_after_failover()),
     "no cluster": page(build_fleet()),
+    "unknown cluster": page(build_fleet(), "nowhere"),
+    "error": page(FailingFleet({})),
     **{
-        record.cluster_id: page(
-            build_fleet(*build_unhealthy_clusters(), *build_healthy_clusters(1)), record.cluster_id
-        )
-        for record in build_unhealthy_clusters()
+        record.cluster_id: page(build_fleet(record), record.cluster_id)
+        for record in (*build_unhealthy_clusters(), *build_healthy_clusters(1))
     },
 }
+
+
+@pytest.mark.parametrize("name", PAGES)
+def test_page_can_invoke_only_the_dashboard_function(name: str) -> None:
+    # `page` has checked that there are no scripts, forms or URLs, so only actions make calls.
+    actions = [node for node in PAGES[name].root.walk() if node.tag == ACTION]
+    assert actions or name == "no cluster"
+    for action in actions:
+        assert action.attributes == {"action": "call", "endpoint": f"{ARN}-Dashboard"}
+        assert list(json.loads(action.get_text())) == ["cluster"]
 
 
 @pytest.mark.parametrize("name", PAGES)
@@ -109,30 +133,23 @@ def test_each_action_directly_follows_its_own_button(name: str) -> None:
 
 def test_overview_starts_with_totals_and_lists_worst_clusters_first() -> None:
     content = text(PAGES["the fleet"])
-    assert content.startswith("300 clusters 1 DOWN 2 at risk 2 info 295 ok as of 2026-11-22 13:00")
+    assert content.startswith("300 clusters 1 DOWN 3 at risk 1 info 295 ok as of 2026-11-22 13:00")
     order = [label for label in labels(PAGES["the fleet"]) if "-" not in label]
-    assert order == ["mail", "payments", "search", "chat", "wiki"]
+    assert order == ["mail", "payments", "search", "wiki", "chat"]
     assert "n2 is unhealthy: its agent reports “/srv is read-only”" in content
-    assert "295 clusters are ok" in content
+    table = rows(PAGES["the fleet"])
+    assert len(table) == 300
+    assert table[0][:5] == ["DOWN", "mail", "203.0.113.169", "n1", "no"]
+    assert table[0][5].startswith("DOWN: no node is serving mail")
+    assert table[5] == ["ok", "api-01", "203.0.113.206", "n1", "yes", ""]
 
 
-def test_healthy_clusters_are_collapsed_only_if_there_are_many() -> None:
-    def open_states(*records: ClusterRecord) -> list[bool]:
-        nodes = page(build_fleet(*records)).root.walk()
-        return ["open" in node.attributes for node in nodes if node.tag == "details"]
-
-    assert (
-        open_states(
-            *build_unhealthy_clusters(), *build_healthy_clusters(MAX_EXPANDED_HEALTHY_CLUSTERS)
-        )
-        == []
-    )
-    assert open_states(
-        *build_unhealthy_clusters(), *build_healthy_clusters(MAX_EXPANDED_HEALTHY_CLUSTERS + 1)
-    ) == [False]
-    assert open_states(*build_healthy_clusters(MAX_EXPANDED_HEALTHY_CLUSTERS + 1)) == [True], (
-        "the list must be open if it is the only content"
-    )
+def test_silenced_problem_is_marked_on_both_pages() -> None:
+    record = build_cluster("web", active_node(), standby_node(could_run=False))
+    record = replace(record, last_check=CheckResult(silences={"web": NOW + 3_600_000}))
+    clusters = build_fleet(record, *build_healthy_clusters(1))
+    assert "Silenced." in rows(page(clusters))[0][5]
+    assert "Silenced until 14:00 UTC." in text(page(clusters, "web"))
 
 
 def test_overview_is_small_for_300_clusters_and_below_lambda_limit_for_any_number() -> None:
@@ -167,7 +184,7 @@ def test_cluster_with_two_addresses_has_a_row_for_each() -> None:
     assert "203.0.113.99 (db)" in text(overview)
     assert labels(overview).count("pair") == 1
     cluster_page = page(build_fleet(record, *build_healthy_clusters(1)), "pair")
-    assert "203.0.113.99 is on n2" in text(cluster_page)
+    assert rows(cluster_page)[0][:2] == ["203.0.113.99 (db)", "n2"]
 
 
 def test_single_cluster_is_shown_directly_and_other_cluster_pages_have_back_button() -> None:
@@ -180,65 +197,22 @@ def test_dashboard_refresh_stays_on_open_page() -> None:
     clusters = build_fleet(*build_unhealthy_clusters())
     fields = page(clusters, "mail").get_form_fields()
     assert "DOWN: no node is serving mail" in text(page(clusters, forms={"all": fields}))
-    back, _ = actions(page(clusters, "mail"))["← All clusters"]
+    back = links(page(clusters, "mail"))["← All clusters"]
     html = build_dashboard(clusters).render(
         {**back, "widgetContext": {"forms": {"all": fields}}}, ARN
     )
     assert "5 clusters" in text(sanitize_widget(html))
 
 
-def test_switchover_button_has_request_and_prompt_for_current_state() -> None:
-    buttons = actions(PAGES["one cluster"])
-    assert list(buttons) == [
-        "Refresh",
-        "Silence for 2 hours",
-        "Switch over to n1",
-    ]
-    switchover, prompt = buttons["Switch over to n1"]
-    assert switchover == {
-        "action": "switchover",
-        "cluster": "web",
-        "resource": "eip",
-        "active_node": "n2",
-        "target": N1,
-        "request_id": f"dashboard-{NOW // 1000}-{N1}",
-        "wait_seconds": 0,
-        "by": "a dashboard button",
-    }
-    assert NAME_PATTERN.match(switchover["request_id"])
-    assert prompt.startswith(
-        "Switch over to n1? web is ok: nginx and eip run on n2, and a standby node is ready."
-    )
+def test_failover_request_is_shown_with_its_age() -> None:
+    assert "chat has planned work in progress. Started 9 s ago." in text(PAGES["chat"])
+    assert "An operator has requested a move to n2" in text(PAGES["chat"])
+    assert commands(PAGES["chat"]) == []
 
 
-def test_failover_request_is_shown_with_a_button_to_cancel_it() -> None:
-    chat = PAGES["chat"]
-    assert (
-        "chat: the service is being moved to n2 at an operator's request. Started 9 s ago."
-        in text(chat)
-    )
-    assert actions(chat)["Cancel the move"][0]["action"] == "cancel"
-
-
-def test_down_cluster_offers_forced_failover_and_explains_its_effect() -> None:
-    buttons = actions(PAGES["mail"])
-    assert list(buttons)[1:] == ["Refresh", "Force a failover to n2", "Silence for a day"]
-    request, prompt = buttons["Force a failover to n2"]
-    assert (request["action"], request["target"], request["force"]) == ("failover", "n2", True)
-    assert "clear manual bans, failures and standby mode on n2 and start the service" in prompt
-    (command,) = [node.get_text() for node in PAGES["mail"].root.walk() if node.tag == "code"]
-    assert command == "eip-agent doctor"
-
-
-def test_last_move_is_shown_as_timeline() -> None:
-    steps = [node.get_text() for node in PAGES["one cluster"].root.walk() if node.tag == "li"]
-    assert steps[:5] == [
-        "2026-11-22 12:28:56 UTClast report from n1",
-        "+3.90 sn2 reported the service",
-        "+0.04 smove approved",
-        "+0.03 sIP moved in EC2",
-        "+0.10 seip started on n2",
-    ]
+def test_problem_is_shown_with_its_command() -> None:
+    assert commands(PAGES["mail"])[0] == f"eip-arbiter status mail {OPTIONS}"
+    assert commands(PAGES["wiki"]) == [f"eip-arbiter doctor wiki {OPTIONS}"]
 
 
 def test_active_node_keeps_its_label_when_clone_has_same_name() -> None:
@@ -248,26 +222,8 @@ def test_active_node_keeps_its_label_when_clone_has_same_name() -> None:
     assert "n1" in text(page(build_fleet(record, *build_healthy_clusters(1)))).split()
 
 
-def diagram_description(clusters: FakeFleet, cluster_id: str = "") -> str:
-    nodes = page(clusters, cluster_id).root.walk()
-    return next(node.get_text() for node in nodes if node.tag == "title")
-
-
-def test_diagram_has_text_description() -> None:
-    assert diagram_description(build_fleet_after_failover()) == (
-        "n1 in eu-central-1a: standby. "
-        "n2 in eu-central-1b: active, and has 203.0.113.10. n1 and n2 can reach each other."
-    )
-    assert diagram_description(build_fleet(*build_unhealthy_clusters()), "payments").endswith(
-        "n1 and n2 cannot reach each other."
-    )
-    assert diagram_description(build_fleet(*build_unhealthy_clusters()), "mail").endswith(
-        "n1 and n2 cannot reach each other."
-    )
-
-
 @pytest.mark.parametrize("count", [3, 6])
-def test_node_order_in_diagram_does_not_depend_on_active_node(count: int) -> None:
+def test_node_order_does_not_depend_on_active_node(count: int) -> None:
     def node_order(active: int) -> list[str]:
         members = tuple(f"n{n}" for n in range(1, count + 1))
         nodes = [
@@ -279,11 +235,7 @@ def test_node_order_in_diagram_does_not_depend_on_active_node(count: int) -> Non
                 build_cluster("web", *nodes, at={"holder": nodes[count - active].instance_id})
             )
         )
-        return [
-            node.get_text()
-            for node in widget.root.walk()
-            if node.tag == "text" and "name" in node.attributes["class"]
-        ]
+        return [row[0] for row in rows(widget)[1:]]
 
     assert node_order(1) == node_order(count) == [f"n{n}" for n in range(1, count + 1)]
 
@@ -295,16 +247,12 @@ def test_node_that_died_while_active_is_not_reported_as_multiple_active() -> Non
         "web", dead_node, new_holder, at={"holder": N2, "changed_at_ms": NOW - 1_000}
     )
     content = text(page(build_fleet(record)))
-    assert "at the same time" not in content
+    assert "runs on both" not in content
     assert "n1 has not reported since n2 lost contact with it" in content
 
 
 def test_store_error_is_shown_with_refresh_button() -> None:
-    class FailingStore(FakeFleet):
-        def list_cluster_ids(self) -> frozenset[str]:
-            raise StoreError("DynamoDB did not respond")
-
-    widget = page(FailingStore({}))
+    widget = PAGES["error"]
     assert "The state of the clusters cannot be read DynamoDB did not respond" in text(widget)
     assert labels(widget) == ["Refresh"]
 
@@ -312,18 +260,7 @@ def test_store_error_is_shown_with_refresh_button() -> None:
 @pytest.mark.parametrize("cluster_id", ["nowhere", "<b>", ["web"]])
 def test_page_renders_for_unknown_or_invalid_cluster_id(cluster_id: Any) -> None:
     content = text(page(build_fleet(*build_unhealthy_clusters()), cluster_id))
-    assert ("of nowhere cannot be read" in content) == (cluster_id == "nowhere")
-
-
-def test_node_labels_omit_domain_and_are_unique() -> None:
-    def labels_for(*names: str) -> list[str]:
-        nodes = [standby_node(number, node_name=name) for number, name in enumerate(names, 1)]
-        return list(build_node_labels(nodes).values())
-
-    assert labels_for("a.example", "b.example") == ["a", "b"]
-    assert labels_for("a.one", "a.two") == ["a.one", "a.two"]
-    assert labels_for("10.0.0.1", "20.0.0.2") == ["10.0.0.1", "20.0.0.2"]
-    assert labels_for("n1", "n1", "n2") == [N1, N2, "n2"]
+    assert ("its state cannot be read" in content) == (cluster_id == "nowhere")
 
 
 ANY_TEXT = st.text(st.characters(exclude_categories=["Cs", "Cc"]), min_size=1, max_size=40)
@@ -345,9 +282,13 @@ def test_text_from_node_or_operator_is_never_rendered_as_markup(untrusted_text: 
     assert tags(untrusted_text) == tags("plain")
 
 
+CONSOLE_BACKGROUNDS = {"eip": "#ffffff", "eip.dark": "#0f1b2a"}
+
+
 def palette(theme: str) -> dict[str, str]:
-    (block,) = re.findall(rf"(?:^|}})\.{re.escape(theme)}{{(--[^}}]*)", STYLE)
-    return dict(re.findall(r"--([\w-]+):(#[0-9a-f]{6})", block))
+    (block,) = re.findall(rf"^\.{re.escape(theme)} {{([^}}]*)", STYLE, re.MULTILINE)
+    colors = dict(re.findall(r"--([\w-]+): (#[0-9a-f]{6})", block))
+    return {**colors, "background": CONSOLE_BACKGROUNDS[theme]}
 
 
 def luminance(color: str) -> float:
@@ -368,39 +309,20 @@ COLOR_PAIRS = [
 
 @pytest.mark.parametrize(
     ("theme", "pair"),
-    list(itertools.product(("eip", "eip.dark"), [*COLOR_PAIRS, ("on-accent", "accent")])),
+    list(itertools.product(("eip", "eip.dark"), COLOR_PAIRS)),
 )
 def test_colors_have_sufficient_contrast_in_both_themes(theme: str, pair: tuple[str, str]) -> None:
     darker, lighter = sorted(luminance(palette(theme)[name]) for name in pair)
     assert (lighter + 0.05) / (darker + 0.05) >= 4.5
 
 
-def test_diagram_shows_each_of_three_availability_zones() -> None:
-    members = ("n1", "n2", "n3")
-    nodes = [
-        active_node(1, members=members),
-        standby_node(2, members=members),
-        standby_node(3, members=members),
-    ]
-    widget = page(build_fleet(build_cluster("web", *nodes)))
-    texts = [node.get_text() for node in widget.root.walk() if node.tag == "text"]
-    assert [label for label in texts if label.startswith("eu-")] == [
-        "eu-central-1a",
-        "eu-central-1b",
-        "eu-central-1c",
-    ]
-    assert N3 in text(widget)
-
-
 def test_history_links_lead_to_the_oldest_entry_and_pages_survive_a_refresh() -> None:
-    entries = [HistoryEntry("web", 1, "*", 0, NOW - n, "note", f"<{n}>", "") for n in range(128)]
-    clusters = build_fleet(build_cluster("web"), lines={"web": entries})
-    pages = [page(clusters)]
-    while link := actions(pages[-1]).get("Older entries →"):
-        pages.append(page(clusters, link[0]["cluster"]))
-    assert re.findall(r"<\d+>", " ".join(map(text, pages))) == [e.message for e in entries]
-    (field,) = (node.attributes for node in pages[-1].root.walk() if node.tag == "input")
-    assert text(page(clusters, forms={"all": {field["name"]: field["value"]}})) == text(pages[-1])
+    pages = [page(LONG_HISTORY)]
+    while link := links(pages[-1]).get("Older entries →"):
+        pages.append(page(LONG_HISTORY, link["cluster"]))
+    assert re.findall(r"<\d+>", " ".join(map(text, pages))) == [e.message for e in ENTRIES]
+    refreshed = page(LONG_HISTORY, forms={"all": pages[-1].get_form_fields()})
+    assert text(refreshed) == text(pages[-1])
 
 
 def reporting(state: str, **fields: Any) -> dict[str, Any]:
@@ -429,41 +351,41 @@ def test_node_table_shows_role_zone_and_agent_version(
     first: dict[str, Any], second: dict[str, Any], roles: tuple[str, str]
 ) -> None:
     record = build_cluster("web", active_node(**first), standby_node(**second))
-    content = text(page(build_fleet(record)))
-    assert f"{N1} {roles[0]} eu-central-1a 0.5.0" in content
-    assert f"{N2} {roles[1]} eu-central-1b 0.5.0" in content
+    _address, *nodes = rows(page(build_fleet(record)))
+    assert [node[:2] + node[5:] for node in nodes] == [
+        ["n1", roles[0], "eu-central-1a", N1, "0.5.0"],
+        ["n2", roles[1], "eu-central-1b", N2, "0.5.0"],
+    ]
 
 
-def test_overview_shows_the_age_of_an_outage_instead_of_the_association() -> None:
-    assert re.search(r"DOWN mail \S+ n1 down 2 min ", text(PAGES["the fleet"]))
+def test_cluster_page_shows_the_age_of_an_outage() -> None:
+    assert re.search(r"serving mail \S+ Started 2 min ago", text(PAGES["mail"]))
 
 
-@pytest.mark.parametrize("cluster_id", ["", "api-01"])
-def test_timeline_has_no_data_since_the_reconciler_stopped(cluster_id: str) -> None:
-    clusters = build_fleet(*build_healthy_clusters(2), last_run_ms=NOW - 7_200_000)
-    content = text(page(clusters, cluster_id))
-    assert "13:20 to 11:00 UTC: ok 11:00 to 13:00 UTC: no data" in content
+@pytest.mark.parametrize(("count", "cluster_id"), [(0, ""), (1, ""), (2, ""), (2, "api-01")])
+def test_every_page_warns_if_the_reconciler_has_stopped(count: int, cluster_id: str) -> None:
+    def content(last_run_ms: int) -> str:
+        clusters = build_fleet(*build_healthy_clusters(count), last_run_ms=last_run_ms)
+        return text(page(clusters, cluster_id))
+
+    warning = "No alerts are being sent, because the reconciler"
+    assert content(NOW - 7_200_000).startswith(f"{warning} last ran 2 h ago.")
+    assert content(0).startswith(f"{warning} has not run yet.")
+    assert warning not in content(NOW - MAX_RUN_GAP_MS)
 
 
-def test_overview_names_a_zone_only_if_several_of_its_nodes_are_unreachable() -> None:
-    failed = [build_cluster(name, active_node(), standby_node(ago_ms=90_000)) for name in "ab"]
-    fleet = build_fleet(*failed, *build_healthy_clusters(1))
-    assert "2 of 3 nodes in eu-central-1b are unreachable" in text(page(fleet))
-    assert "nodes in eu-central" not in text(PAGES["the fleet"])
-
-
-def test_healthy_page_names_the_service_and_offers_a_silence() -> None:
+def test_healthy_page_shows_the_service_the_fallback_and_the_last_move() -> None:
     widget = PAGES["one cluster"]
     assert "nginx and eip run on n2" in text(widget)
-    assert "Service: serving" in text(widget)
+    assert rows(widget)[0] == ["203.0.113.10", "n2", "yes"]
+    assert "The cluster has no fallback" in text(widget)
+    assert "31 min ago n2 gets 203.0.113.10 (eip): n1 stopped reporting" in text(widget)
     assert "R070" not in text(widget)
-    request, _ = actions(widget)["Silence for 2 hours"]
-    assert (request["action"], request["minutes"], "problem" in request) == ("silence", 120, False)
 
 
 def test_service_of_nodes_that_stopped_reporting_is_unknown() -> None:
     cluster = build_cluster("web", active_node(ago_ms=200_000), standby_node(ago_ms=200_000))
     content = text(page(build_fleet(cluster)))
     assert content.startswith("web DOWN (unconfirmed) ")
-    assert "Service: unknown" in content
+    assert rows(page(build_fleet(cluster)))[0][2] == "unknown"
     assert "running:" not in content

@@ -8,11 +8,10 @@ from typing import Any
 import pytest
 from eip_arbiter.api.queries import format_summary
 from eip_arbiter.decision.models import HOUR_MS, Node
-from eip_arbiter.health.models import CheckResult
 from eip_arbiter.reconciler.alerts import update_alerts
 
 from tests.support.builders import NOW
-from tests.unit.health.test_problems import assess, list_root_causes, n1, n2
+from tests.unit.health.test_problems import assess, list_kinds, n1, n2
 
 MISSING: dict[str, Any] = {"state": "stopped", "could_run": None, "is_missing": True}
 NEVER_GRANTED = {"holder": None, "term": 0, "rule": ""}
@@ -36,16 +35,15 @@ NOT_SET_UP = {
 def test_joined_cluster_names_the_next_step_without_an_alert(case: str) -> None:
     cluster = NOT_SET_UP[case]
     assert format_summary(cluster)["state"] == "not_set_up"
-    command = "eip-agent setup" if case == "old agent" else "eip-agent doctor"
-    assert [problem.command for problem in cluster.problems] == [command]
+    assert [problem.command for problem in cluster.problems] == ["eip-agent setup"]
     assert ("has no resource named eip" in cluster.message) is (case != "old agent")
-    assert update_alerts(cluster, CheckResult(), NOW + HOUR_MS)[1] == []
+    assert update_alerts(cluster, {}, NOW + HOUR_MS)[1] == []
 
 
 def test_resource_that_is_deleted_after_setup_is_a_warning() -> None:
     cluster = assess(n1(**MISSING), n2(**MISSING))
     assert cluster.severity == "warning"
-    assert "eip/setup" not in list_root_causes(cluster)
+    assert "configuration" in list_kinds(cluster)
 
 
 def test_faults_are_reported_before_setup() -> None:

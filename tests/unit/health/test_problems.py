@@ -10,6 +10,7 @@ import pytest
 from eip_arbiter.decision.models import ClusterState, FailoverRequest, Membership, Node, Phase
 from eip_arbiter.health.checker import ClusterHealth, ClusterRecord, HealthChecker
 from eip_arbiter.health.models import CheckResult, Ec2Findings
+from eip_arbiter.health.problems import TABLE
 from eip_arbiter.text import quote_untrusted
 from eip_contract.report import ResourceState
 from eip_contract.service import ServiceInstance, ServiceStatus
@@ -42,8 +43,6 @@ WITHOUT_APP = ServiceStatus((ServiceInstance("n1", "stopped", "app"),))
 LOST_N1: dict[str, Any] = {"members": ("n2",), "suspects": {"n1": 30_000}}
 LOST_N2: dict[str, Any] = {"members": ("n1",), "suspects": {"n2": 5_000}}
 PENDING_REQUEST = {"request": FailoverRequest("o-1", N2, False, NOW - 5_000, NOW + 60_000)}
-FORCE, DOCTOR = "eip-arbiter failover web --to n2 --force", "eip-arbiter doctor web"
-STATUS, NODE_DOCTOR = "eip-arbiter status web", "eip-agent doctor"
 
 
 def n1(**changes: Any) -> Node:
@@ -69,196 +68,217 @@ def assess(
     return CHECKER.check_cluster(state, CheckResult({"eip": Ec2Findings(NOW, **(ec2 or {}))}, tags))
 
 
-def list_root_causes(cluster: ClusterHealth) -> list[str]:
-    """Return the keys of the problems that are not a consequence of another problem."""
-    return [each.key.removeprefix("web/") for each in cluster.problems if not each.cause]
+def list_kinds(cluster: ClusterHealth) -> list[str]:
+    return [problem.kind for problem in cluster.problems]
 
 
+DEAD_N1 = n1(ago_ms=35_000)
 DOWN = {
-    # Each case is a cluster, the expected command, and text that the details must contain.
+    # Each case is a cluster, and the complete details of its outage.
     "holder dead, standby node banned": (
-        assess(n1(ago_ms=35_000), n2(**LOST_N1, **BANNED)), NODE_DOCTOR,
+        assess(DEAD_N1, n2(**LOST_N1, **BANNED)),
         "n1 stopped reporting 35 s ago. n2 is not eligible: Pacemaker would not run eip on n2.",
     ),
     "holder dead, no response from the scheduler": (
-        assess(n1(ago_ms=35_000), n2(**LOST_N1, could_run=None)), DOCTOR,
-        "n1 stopped reporting 35 s ago.",
+        assess(DEAD_N1, n2(**LOST_N1, could_run=None)), "n1 stopped reporting 35 s ago.",
+    ),
+    "holder being fenced": (
+        assess(DEAD_N1, n2(**LOST_N1, fencing={"n1": "pending"})),
+        "n1 stopped reporting 35 s ago. Pacemaker is fencing n1.",
+    ),
+    "fencing failed": (
+        assess(DEAD_N1, n2(**LOST_N1, fencing={"n1": "failed"})),
+        "n1 stopped reporting 35 s ago. Pacemaker failed to fence n1.",
+    ),
+    "holder fenced": (
+        assess(DEAD_N1, n2(**LOST_N1, fencing={"n1": "down"})), "n1 stopped reporting 35 s ago.",
     ),
     "resource failed on both nodes": (
-        assess(n1(state="failed", **FAILED), n2(**FAILED)), NODE_DOCTOR, "app failed on n1 and n2.",
+        assess(n1(state="failed", **FAILED), n2(**FAILED)),
+        (
+            "app failed on n1. n2 is not eligible: Pacemaker would not run eip on n2, "
+            "and app failed on n2."
+        ),
     ),
-    "partial failure": (
-        assess(n1(service=WITHOUT_APP), n2()), NODE_DOCTOR,
-        "n1 has the floating IP, but app is stopped there",
-    ),
+    "partial failure": (assess(n1(service=WITHOUT_APP), n2()), "app is stopped on n1."),
     "resource failed, standby node dead": (
-        assess(n1(state="failed", **FAILED), n2(ago_ms=90_000)), NODE_DOCTOR,
-        "n2 stopped reporting 90 s ago.",
+        assess(n1(state="failed", **FAILED), n2(ago_ms=90_000)),
+        "app failed on n1. n2 stopped reporting 90 s ago.",
     ),
-    "resource stopped on both nodes": (
-        assess(n1(state="stopped"), n2()), FORCE, "n1 is not running eip.",
-    ),
+    "resource stopped on both nodes": (assess(n1(state="stopped"), n2()), "eip is stopped on n1."),
     "route points to another interface": (
-        assess(ec2={"wrong_location": "on eni-9"}), DOCTOR, "EC2 showed it on eni-9",
+        assess(ec2={"wrong_location": "on eni-9"}),
+        "203.0.113.10 was moved away from n1 outside the arbiter: EC2 showed it on eni-9 0 s ago.",
     ),
     "EC2 has not moved the IP": (
-        assess(n1(public_ips=()), n2(), at={"phase": Phase.MOVING}), DOCTOR, "EC2 has not moved",
+        assess(n1(public_ips=()), n2(), at={"phase": Phase.MOVING}),
+        "EC2 has not moved 203.0.113.10 to n1.",
     ),
     "IP not assigned": (
         assess(n1(state="stopped"), n2(), at={"holder": None, "interface_id": None}),
-        "eip-arbiter failover web --to n1 --force", "203.0.113.10 is not assigned to any node.",
+        "203.0.113.10 is not assigned to any node.",
     ),
     "one node in standby mode, another available": (
-        assess(n1(ago_ms=35_000), n2(**LOST_N1, pacemaker_state="standby"), n2(3, **LOST_N1)),
-        DOCTOR, "n2 is in standby mode.",
+        assess(DEAD_N1, n2(**LOST_N1, pacemaker_state="standby"), n2(3, **LOST_N1)),
+        "n1 stopped reporting 35 s ago. n2 is in standby mode.",
     ),
     "another node is about to get the IP": (
-        assess(n1(ago_ms=35_000), claiming(state="started", public_ips=())), STATUS,
-        "n2 is running eip.",
+        assess(DEAD_N1, claiming(state="started", public_ips=())),
+        "n1 stopped reporting 35 s ago. eip is started on n2.",
     ),
-    "only standby node without a private IP": (
-        assess(n1(ago_ms=35_000), replace(n2(**LOST_N1), private_ips=())), DOCTOR, "no private",
-    ),
-    "resource starting": (assess(n1(state="starting"), n2()), STATUS, "n1 is starting eip."),
+    "resource starting": (assess(n1(state="starting"), n2()), "eip is starting on n1."),
     "resource runs only on the node without the IP": (
-        assess(n1(state="starting"), n2(state="started")), STATUS, "n2 is running eip.",
+        assess(n1(state="starting"), n2(state="started")),
+        "eip is starting on n1. eip is started on n2.",
     ),
 }  # fmt: skip
 
 
 @pytest.mark.parametrize("name", DOWN)
-def test_outage_is_the_first_problem_and_its_command_matches_the_cause(name: str) -> None:
-    cluster, command, expected_text = DOWN[name]
+def test_outage_is_the_first_problem_and_states_only_facts(name: str) -> None:
+    cluster, details = DOWN[name]
     first = cluster.problems[0]
     assert first.message == "DOWN: no node is serving web (203.0.113.10)."
-    assert expected_text in first.details
-    assert first.command == command
-    assert set(list_root_causes(cluster)) <= {"eip/down"}
+    assert (first.details, first.command) == (details, "eip-arbiter status web")
     assert cluster.addresses[0].failover == "no"
+
+
+def test_every_alert_has_a_command_that_changes_nothing() -> None:
+    actions = {row.command.split()[1] for row in TABLE if row.grace_ms is not None}
+    assert actions == {"status", "doctor"}
 
 
 def test_outage_is_unconfirmed_when_no_node_is_reporting() -> None:
     """The nodes may still be serving, and only be unable to reach AWS."""
-    cluster = assess(n1(ago_ms=35_000), n2(ago_ms=35_000))
-    assert list_root_causes(cluster) == ["eip/down"]
-    assert cluster.message.startswith("DOWN (unconfirmed): no node in web ")
+    cluster = assess(n1(ago_ms=3_600_000), n2(ago_ms=35_000))
+    (problem,) = cluster.problems
+    assert problem.message.startswith("DOWN (unconfirmed): no node is known to be serving web ")
+    assert problem.since_ms == NOW - 35_000, "n2 might have seen the service until then"
+
+
+@pytest.mark.parametrize("state", ["pending", "offline", "unknown"])
+def test_peer_that_has_not_finished_joining_confirms_no_outage(state: str) -> None:
+    cluster = assess(n1(ago_ms=28_000), n2(pacemaker_state=state, members=("n2",), could_run=None))
+    assert (cluster.is_unconfirmed, cluster.addresses[0].serving) == (True, "unknown")
 
 
 THREE_NODES: dict[str, Any] = {"members": ("n1", "n2", "n3"), "quorum_mode": "majority"}
 PARTITIONED: dict[str, Any] = {**THREE_NODES, "members": ("n3",), "quorate": False}
 NO_SCHEDULER_RESULT: dict[str, Any] = {"could_run": None}
-NODE_1, NODE_2, NODE_3 = (f"{instance}/node" for instance in (N1, N2, N3))
+NO_STANDBY, NOT_REPORTING = "no-standby", "not-reporting"
 SERVED = {
-    # Each case is a cluster, the key and the severity of its only root cause, whether a standby
-    # node is ready, and text that the message must contain.
-    "silent standby node": (assess(n1(), n2(ago_ms=22_001)), NODE_2, "warning", "no", "n2 stopped"),
-    "standby node lost": (
-        assess(n1(**LOST_N2), n2(ago_ms=9_000)), NODE_2, "warning", "no", "contact",
-    ),
+    # Each case is a cluster, the kind of its only problem, whether a standby node is ready, and
+    # text that the message must contain.
+    "silent standby node": (assess(n1(), n2(ago_ms=22_001)), NO_STANDBY, "no", "n2 stopped"),
+    "standby node lost": (assess(n1(**LOST_N2), n2(ago_ms=9_000)), NO_STANDBY, "no", "contact"),
     "stopping standby node": (
-        assess(n1(), with_ec2_state("stopping", n2())), NODE_2, "warning", "no", "according to EC2",
+        assess(n1(), with_ec2_state("stopping", n2())), NO_STANDBY, "no", "according to EC2",
     ),
-    "standby node never reported": (assess(n1(), node(2, None)), NODE_2, "warning", "no", "never"),
+    "standby node never reported": (assess(n1(), node(2, None)), NO_STANDBY, "no", "never"),
+    "standby node without Pacemaker": (
+        assess(n1(), n2(pacemaker_state="offline")), NO_STANDBY, "no", "does not run Pacemaker",
+    ),
     "unhealthy n2": (
-        assess(n1(), n2(health_failures=("/a full",))), NODE_2, "warning", "no", "“/a full”",
+        assess(n1(), n2(health_failures=("/a full",))), NO_STANDBY, "no", "“/a full”",
     ),
-    "failed standby node": (
-        assess(n1(), n2(state="failed")), NODE_2, "warning", "no", "failed to run",
-    ),
-    "banned standby node": (assess(n1(), n2(**BANNED)), NODE_2, "warning", "no", "would not run"),
+    "failed standby node": (assess(n1(), n2(state="failed")), NO_STANDBY, "no", "failed to run"),
+    "banned standby node": (assess(n1(), n2(**BANNED)), NO_STANDBY, "no", "would not run"),
     "EC2 denies the dry run for the standby node": (
-        assess(ec2={"dry_run_errors": {N2: "No"}}), NODE_2, "warning", "no", "No",
+        assess(ec2={"dry_run_errors": {N2: "No"}}), "move-refused", "no", "failed with No",
+    ),
+    "standby node died after a failed dry run": (
+        assess(n1(), n2(ago_ms=60_000), ec2={"dry_run_errors": {N2: "No"}}),
+        NO_STANDBY, "no", "n2 stopped",
     ),
     "standby node without the private IP": (
         assess(
             replace(n1(), private_ips=("10.0.0.1", "10.0.0.50")), n2(), at={"private_ip_index": 1},
         ),
-        NODE_2, "warning", "no", "has no private address number 1",
+        NO_STANDBY, "no", "has no private address number 1",
     ),
     "standby node with its own Elastic IP": (
         assess(n1(), replace(n2(), own_elastic_ips={"10.0.1.10": "198.51.100.7"})),
-        NODE_2, "warning", "no", "would lose its own Elastic IP 198.51.100.7",
+        NO_STANDBY, "no", "would lose its own Elastic IP 198.51.100.7",
     ),
-    "silent holder that its peer can reach": (
-        assess(n1(ago_ms=60_000), n2()), NODE_1, "warning", "yes", "n1 stopped reporting 60 s ago",
+    "silent holder whose service its peer cannot observe": (
+        assess(n1(ago_ms=60_000), n2()), "unknown", "yes", "n1 stopped reporting 60 s ago",
+    ),
+    "silent holder whose service its peer sees": (
+        assess(n1(ago_ms=60_000), n2(service=ServiceStatus((ServiceInstance("n1"),)))),
+        NOT_REPORTING, "yes", "does not report (n1). n1 stopped reporting 60 s ago",
     ),
     "holder cannot read Pacemaker": (
         assess(n1(state="unknown", pacemaker_state="unknown"), n2()),
-        NODE_1, "warning", "yes", "cannot read Pacemaker",
+        "unknown", "yes", "cannot read Pacemaker",
     ),
     "holder does not report the resource": (
-        assess(n1(resources={}), n2()),
-        NODE_1, "warning", "yes", "does not report the state of eip",
+        assess(n1(resources={}), n2()), "unknown", "yes", "does not report the state of eip",
     ),
-    "banned holder": (
-        assess(n1(**BANNED), n2()), NODE_1, "warning", "yes", "would not run eip on n1",
+    "restarted resource": (
+        assess(n1(service=ServiceStatus((ServiceInstance("n1", "restarted", "app"),))), n2()),
+        "unknown", "yes", "app was restarted on n1",
     ),
     "split-brain": (
-        assess(n1(**LOST_N2), claiming(state="started", public_ips=())),
-        "split-brain", "warning", "yes",
-        "n2 cannot reach n1. n1 has the floating IP. The service can run on both sides for as long",
+        assess(n1(**LOST_N2), claiming(state="started", public_ips=())), "split-brain", "yes",
+        "n2 cannot reach n1, which has the floating IP. eip runs on both n1 and n2.",
     ),
     "maintenance": (
         assess(n1(pacemaker_state="maintenance"), n2(pacemaker_state="maintenance")),
-        "maintenance", "warning", "no", "will not fail over",
+        NO_STANDBY, "no", "n1 is in maintenance mode",
     ),
-    "no other node": (assess(n1()), "eip/failover", "warning", "no", "has no other node"),
+    "failed fencing of another node": (
+        assess(n1(fencing={"n3": "failed"}), n2()), NO_STANDBY, "no", "failed to fence n3",
+    ),
+    "no other node": (assess(n1()), NO_STANDBY, "no", "has no other node"),
     "scheduler unavailable": (
-        assess(n1(), n2(**NO_SCHEDULER_RESULT)), "eip/failover", "warning", "unknown",
-        "n2 has not reported whether Pacemaker would run eip there",
+        assess(n1(), n2(**NO_SCHEDULER_RESULT)), NO_STANDBY, "unknown",
+        "it is unknown whether a node could take over. n2 has not reported whether Pacemaker",
     ),
-    "same name": (
-        assess(n1(), n2(), n2(3, node_name="n2")), "eip/failover", "warning", "no", "both",
-    ),
-    "tag removed": (
-        assess(ec2={"is_untagged": True}), "eip/failover", "warning", "no", "has lost its",
-    ),
+    "same name": (assess(n1(), n2(), n2(3, node_name="n2")), NO_STANDBY, "no", "both"),
+    "tag removed": (assess(ec2={"is_untagged": True}), NO_STANDBY, "no", "has lost its"),
     "move visible on the node but not confirmed by EC2": (
-        assess(at={"phase": Phase.MOVING}), "eip/failover", "warning", "no", "has not confirmed",
+        assess(at={"phase": Phase.MOVING}), NO_STANDBY, "no", "has not confirmed",
     ),
-    "second IP with the same tag": (assess(tags=("a and b",)), "tags", "info", "yes", "A and b"),
+    "second IP with the same tag": (assess(tags=("a and b",)), "configuration", "yes", "a and b"),
+    "fallback fails on a node": (
+        assess(n1(has_fallback=True), n2(has_fallback=True, fallback_error="denied")),
+        "configuration", "yes", "The fallback might not work, because n2 reports “denied”",
+    ),
     "pending failover request": (
         assess(n1(**BANNED), n2(**NO_SCHEDULER_RESULT), at=PENDING_REQUEST),
-        "eip/failover-pending", "info", "unknown", "has not seen",
-    ),
-    "no metadata": (
-        assess(n1(), n2(public_ips=None)), f"{N2}/metadata", "info", "yes", "its instance metadata",
+        "planned", "unknown", "has not seen",
     ),
     "unverified instance": (
         assess(n1(), n2(), n2(3), membership=Membership((N1, N2), (), {N3: "drill"})),
-        f"{N3}/unverified", "info", "yes", "Corosync cluster drill",
+        "configuration", "yes", "Corosync cluster drill",
     ),
     "unverified instance without a stored report": (
         assess(
             n1(), n2(), replace(n2(3), report=None),
             membership=Membership((N1, N2), (), {N3: "drill"}),
         ),
-        f"{N3}/unverified", "info", "yes", "Corosync cluster drill",
-    ),
-    "one of two standby nodes unhealthy": (
-        assess(n1(), n2(), n2(3, health_failures=("x",))),
-        NODE_3, "info", "yes", "n3 cannot take over",
+        "configuration", "yes", "Corosync cluster drill",
     ),
     "one of two standby nodes dead": (
-        assess(n1(), n2(), n2(3, ago_ms=60_000)), NODE_3, "warning", "yes", "n3 stopped reporting",
+        assess(n1(), n2(), n2(3, ago_ms=60_000)), NOT_REPORTING, "yes", "n3 stopped reporting",
     ),
-    "failure on one of two standby nodes": (
-        assess(n1(), n2(), n2(3, **FAILED)), NODE_3, "info", "yes", "app failed on n3",
+    "one of two standby nodes without Pacemaker": (
+        assess(n1(), n2(), n2(3, pacemaker_state="offline")), NOT_REPORTING, "yes", "n3 does not",
     ),
     "Pacemaker might choose a node without a private IP": (
         assess(n1(), n2(), replace(n2(3), private_ips=())),
-        NODE_3, "warning", "unknown", "n3 has no private",
+        NO_STANDBY, "unknown", "n3 has no private",
     ),
     "Pacemaker might choose a node that EC2 denies": (
         assess(n1(), n2(), n2(3), ec2={"dry_run_errors": {N3: "No"}}),
-        NODE_3, "warning", "unknown", "dry run failed",
+        "move-refused", "unknown", "dry run failed",
     ),
     "only eligible standby node dead": (
-        assess(n1(), n2(ago_ms=60_000), n2(3, **BANNED)), NODE_2, "warning", "no", "n2 stopped",
+        assess(n1(), n2(ago_ms=60_000), n2(3, **BANNED)), NO_STANDBY, "no", "n2 stopped",
     ),
     "one of three nodes partitioned": (
         assess(n1(**THREE_NODES), n2(**THREE_NODES), n2(3, **PARTITIONED)),
-        NODE_3, "warning", "yes", "n3 cannot reach n1 and has no quorum",
+        "split-brain", "yes", "n3 cannot reach n1 and has no quorum",
     ),
 }  # fmt: skip
 
@@ -267,10 +287,18 @@ SERVED = {
 def test_single_fault_is_one_problem_and_not_an_outage_while_a_node_may_be_serving(
     name: str,
 ) -> None:
-    cluster, key, severity, failover, expected_text = SERVED[name]
-    assert list_root_causes(cluster) == [key]
-    assert (cluster.problems[0].severity, cluster.addresses[0].failover) == (severity, failover)
+    cluster, kind, failover, expected_text = SERVED[name]
+    assert (list_kinds(cluster), cluster.addresses[0].failover) == ([kind], failover)
+    assert cluster.severity == ("info" if kind == "planned" else "warning")
     assert expected_text in cluster.message
+
+
+@pytest.mark.parametrize("name", [*DOWN, *SERVED])
+def test_no_fact_is_stated_twice(name: str) -> None:
+    cluster = DOWN[name][0] if name in DOWN else SERVED[name][0]
+    facts = [fact for each in cluster.problems for fact in f"{each.details} ".split(". ")[:-1]]
+    assert facts
+    assert len(facts) == len(set(facts))
 
 
 @pytest.mark.parametrize(
@@ -279,6 +307,7 @@ def test_single_fault_is_one_problem_and_not_an_outage_while_a_node_may_be_servi
         assess(),
         assess(n1(), n2(ago_ms=22_000)),
         assess(n1(), n2(), n2(3, **BANNED)),
+        assess(n1(), n2(health_failures=("red",), could_run=True)),
         assess(n1(), n2(), replace(n2(3, **BANNED), private_ips=())),
         assess(n1(failed_resource="app"), n2(failed_resource="app")),
         assess(n1(), holding(2, public_ips=())),
@@ -289,6 +318,7 @@ def test_single_fault_is_one_problem_and_not_an_outage_while_a_node_may_be_servi
         "steady state",
         "report barely fresh",
         "third node banned",
+        "red node that Pacemaker tolerates",
         "banned node without a private IP",
         "recovered failures",
         "clone on both nodes",
@@ -298,12 +328,6 @@ def test_single_fault_is_one_problem_and_not_an_outage_while_a_node_may_be_servi
 )
 def test_harmless_condition_is_reported_as_ok(cluster: ClusterHealth) -> None:
     assert cluster.message == "web is ok: eip runs on n1, and a standby node is ready."
-
-
-def test_constraint_of_a_failover_request_is_not_listed_even_as_a_consequence() -> None:
-    assert [each.kind for each in SERVED["pending failover request"][0].problems] == [
-        "failover-pending"
-    ]
 
 
 @pytest.mark.parametrize(
@@ -327,28 +351,28 @@ def test_cluster_is_not_critical_unless_it_is_known_to_be_down(cluster: ClusterH
     assert cluster.severity in ("warning", "info")
 
 
-@pytest.mark.parametrize(("group", "keys"), [("g", ["db/down"]), ("", ["db/down", "eip/down"])])
-def test_outage_is_listed_once_per_group_and_once_per_independent_ip(
-    group: str, keys: list[str]
-) -> None:
-    states = dict.fromkeys(("eip", "db"), ResourceState("failed", 60_000, group=group))
-    addresses = {"eip": address(), "db": address(resource="db", ip="203.0.113.11")}
-    cluster = assess(n1(resources=states), n2(resources=states), addresses=addresses)
-    assert list_root_causes(cluster) == keys
-    failover = {"action": "failover", "target": "n2", "resource": "db", "force": True}
-    assert cluster.problems[0].remediation == failover
+TWO_IPS = {"eip": address(), "db": address(resource="db", ip="203.0.113.11")}
+
+
+def test_outage_of_several_ips_is_one_problem() -> None:
+    states = dict.fromkeys(TWO_IPS, ResourceState("failed", 60_000))
+    cluster = assess(n1(resources=states, public_ips=None), n2(resources=states), addresses=TWO_IPS)
+    assert cluster.message.startswith("DOWN: no node is serving web (203.0.113.11, 203.0.113.10).")
+    assert list_kinds(cluster) == ["down"]
 
 
 def test_long_dead_third_node_does_not_hide_a_banned_standby_node() -> None:
-    assert list_root_causes(assess(n1(), n2(**BANNED), n2(3, ago_ms=3_600_000))) == [NODE_2, NODE_3]
+    assert "n2 is not eligible" in assess(n1(), n2(**BANNED), n2(3, ago_ms=3_600_000)).message
 
 
-def test_outage_of_one_ip_does_not_hide_the_dead_standby_node_of_another() -> None:
+def test_outage_names_only_the_ip_that_is_down() -> None:
     running = resource(1, {"state": "started"}, for_ms=60_000)
     states = {"eip": running, "db": ResourceState("failed", 60_000)}
-    addresses = {"eip": address(), "db": address(resource="db", ip="203.0.113.11")}
-    cluster = assess(n1(resources=states), n2(ago_ms=60_000), addresses=addresses)
-    assert list_root_causes(cluster) == ["db/down", NODE_2]
+    cluster = assess(n1(resources=states, public_ips=None), n2(ago_ms=60_000), addresses=TWO_IPS)
+    assert cluster.message == (
+        "DOWN: no node is serving web (203.0.113.11). db failed on n1. "
+        "n2 stopped reporting 60 s ago."
+    )
 
 
 def build_record(name: str, cluster: ClusterHealth) -> ClusterRecord:
@@ -374,7 +398,7 @@ def test_fleet_is_sorted_worst_first_and_planned_work_ranks_below_real_faults() 
     )
     fleet = CHECKER.check_fleet(FakeFleet({record.cluster_id: record for record in records}))
     assert [c.cluster_id[0] for c in fleet.clusters] == [*"dceba"]
-    assert fleet.clusters[2].message.startswith("The state of e-odd cannot be read. Reason: Type")
+    assert fleet.clusters[2].message.startswith("e-odd is at risk: its state cannot be read.")
 
 
 def test_fleet_check_counts_unread_clusters_when_it_runs_out_of_time() -> None:
@@ -411,10 +435,3 @@ def test_ordinary_health_check_output_is_quoted_unchanged(text: str) -> None:
 
 def test_negative_prediction_alone_is_a_warning_and_not_an_outage() -> None:
     assert assess(n1(**FAILED), n2(**FAILED)).severity == "warning"
-
-
-def test_red_standby_node_that_pacemaker_tolerates_is_a_warning_but_can_take_over() -> None:
-    cluster = assess(n1(), n2(health_failures=("red",), could_run=True))
-
-    assert (cluster.severity, cluster.addresses[0].failover) == ("warning", "yes")
-    assert "n2 is unhealthy, but Pacemaker would let it take over" in cluster.message

@@ -10,7 +10,7 @@ from eip_arbiter.decision.models import FailoverRequest, Membership, Node, Phase
 from eip_arbiter.health.checker import ClusterHealth, HealthChecker
 from eip_arbiter.health.models import CheckResult
 from eip_arbiter.reconciler.alerts import update_alerts
-from eip_contract.service import INTERRUPTED_STATES, ServiceInstance, ServiceStatus
+from eip_contract.service import CRASHING, INTERRUPTED_STATES, ServiceInstance, ServiceStatus
 
 from tests.support.builders import N1, N2, NOW, POLICY, PUBLIC_IP, address, snapshot
 from tests.unit.health.test_problems import DISABLED, LOST_N1, assess, n1, n2
@@ -35,7 +35,6 @@ class Incident:
     def __init__(self) -> None:
         self.seconds, self.last_check = 0, CheckResult()
         self.alerts = list[tuple[int, str]]()
-        self.details = ""
 
     def run(self, seconds: int, *nodes: Node, **ip_fields: Any) -> ClusterHealth:
         """Repeat the nodes' reports for some time, and return the last health."""
@@ -43,10 +42,9 @@ class Incident:
             state = snapshot(*map(self._repeat_report, nodes), at=address(**ip_fields))
             checker = HealthChecker(POLICY, lambda: NOW + self.seconds * 1000)
             health = checker.check_cluster(state, self.last_check)
-            alerts, notifications = update_alerts(health, self.last_check, checker.clock())
+            alerts, notifications = update_alerts(health, self.last_check.alerts, checker.clock())
             self.last_check = CheckResult(alerts=alerts)
             for detail in (each.detail for each in notifications if each.detail["kind"] == "down"):
-                self.details = detail["details"]
                 if not detail.get("is_update"):
                     self.alerts.append((self.seconds, detail["message"].partition(":")[0]))
             self.seconds += 10
@@ -71,7 +69,7 @@ def test_ok_names_the_resources_that_run() -> None:
     assert cluster.message == "web is ok: nginx and eip run on n1, and a standby node is ready."
 
 
-@pytest.mark.parametrize("state", INTERRUPTED_STATES)
+@pytest.mark.parametrize("state", sorted({*INTERRUPTED_STATES} - {CRASHING}))
 @pytest.mark.parametrize("observer", ["active node", "peer"])
 def test_interrupted_service_is_down_without_a_grace_period(state: str, observer: str) -> None:
     nodes = n1(service=nginx(state)), n2(service=RUNNING)
@@ -110,33 +108,15 @@ def test_unfinished_move_is_a_confirmed_outage_unless_the_previous_node_might_se
 
 def test_hanging_stop_is_alerted_once_and_resolved_only_after_the_start() -> None:
     incident = Incident()
-    incident.run(200, n1(service=nginx("stopping", is_recovering=True)), n2())
-    incident.run(200, n1(service=nginx("starting", is_recovering=True)), n2())
+    incident.run(200, n1(service=nginx("stopping")), n2())
+    incident.run(200, n1(service=nginx("starting")), n2())
     incident.run(10, n1(service=RUNNING), n2())
-    assert incident.alerts == [(100, "DOWN"), (400, "Resolved")]
+    assert incident.alerts == [(20, "DOWN"), (400, "Resolved")]
 
 
 def test_boot_without_pacemaker_is_an_unconfirmed_outage() -> None:
     cluster = assess(n1(**BOOTED), n2(**BOOTED))
     assert cluster.message.startswith("DOWN (unconfirmed)")
-    assert cluster.problems[0].command == "systemctl start pacemaker"
-
-
-@pytest.mark.parametrize(("peer", "alerts"), [(BOOTED, 1), ({}, 2)], ids=["unknown", "separate"])
-def test_ips_share_an_alert_while_their_groups_are_unknown(
-    peer: dict[str, Any], alerts: int
-) -> None:
-    def add_second_ip(node: Node) -> Node:
-        assert node.report
-        resources = dict.fromkeys(ips, node.report.resources["eip"])
-        return replace(node, report=replace(node.report, resources=resources, public_ips=None))
-
-    ips = {"eip": address(), "eip2": address(resource="eip2", ip="203.0.113.11")}
-    cluster = assess(add_second_ip(n1(**BOOTED)), add_second_ip(n2(**peer)), addresses=ips)
-    _, sent = update_alerts(cluster, CheckResult(), NOW)
-    messages = [each.detail["message"] for each in sent if each.detail["kind"] == "down"]
-    assert len(messages) == alerts
-    assert all(each.ip in "".join(messages) for each in ips.values())
 
 
 def test_peer_report_from_before_a_boot_is_no_evidence() -> None:
@@ -153,6 +133,7 @@ UNKNOWN_CASES = {
     "service check broken": (n1(**BLIND), n2()),
     "agent stopped, peer cannot observe the service": (n1(ago_ms=60_000), n2()),
     "resource unmanaged": (n1(service=nginx("unmanaged")), n2()),
+    "restarted after a failure": (n1(service=nginx("restarted")), n2()),
     "unknown state": (n1(service=nginx("unknown")), n2()),
 }
 
@@ -187,18 +168,19 @@ def test_peer_that_has_lost_the_active_node_does_not_vouch_for_it() -> None:
 @pytest.mark.parametrize(
     ("nodes", "reason"),
     [
-        ((n1(service=nginx("disabled")), n2()), "nginx was disabled"),
-        ((n1(state="stopped", **DISABLED), n2(**DISABLED)), "eip was disabled"),
-        ((n1(ago_ms=60_000), n2(**LOST_N1, **DISABLED)), "eip was disabled"),
-        ((n1(**DELETED), n2(**DELETED)), "eip was deleted"),
+        ((n1(service=nginx("disabled")), n2()), "nginx is disabled"),
+        ((n1(state="stopped", **DISABLED), n2(**DISABLED)), "eip is disabled"),
+        ((n1(ago_ms=60_000), n2(**LOST_N1, **DISABLED)), "eip is disabled"),
+        ((n1(**DELETED), n2(**DELETED)), "no resource named eip"),
     ],
 )
 def test_deliberate_stop_closes_an_outage_and_says_so(
     down: Incident, nodes: tuple[Node, ...], reason: str
 ) -> None:
-    assert down.run(600, *nodes).severity in ("warning", "info")
-    assert down.alerts[1:] == [(30, "Closed (not resolved)")]
-    assert f"closed because {reason}" in down.details
+    cluster = down.run(600, *nodes)
+    assert cluster.severity in ("warning", "info")
+    assert down.alerts[1:] == [(30, "Closed")]
+    assert reason in " ".join(problem.details for problem in cluster.problems)
 
 
 def test_service_that_is_disabled_only_in_another_partition_is_still_down() -> None:
@@ -233,7 +215,7 @@ def test_enabled_service_gets_a_grace_period_although_it_was_stopped_for_long() 
 
 def test_switchover_is_down_only_after_120_seconds() -> None:
     incident, request = Incident(), FailoverRequest("r", N2, False, NOW - 500, NOW + 600_000)
-    nodes = n1(service=nginx("stopping", is_recovering=True)), n2()
+    nodes = n1(service=nginx("stopping")), n2()
     assert incident.run(120, *nodes, request=request).severity == "info"
     assert incident.run(30, *nodes, request=request).severity == "critical"
     assert incident.alerts == [(140, "DOWN")]
@@ -245,20 +227,25 @@ def test_failover_request_does_not_end_an_outage(down: Incident) -> None:
     assert down.alerts == [(20, "DOWN")]
 
 
-def test_silent_active_node_that_its_peer_sees_needs_only_its_agent() -> None:
-    [problem] = assess(n1(ago_ms=60_000), n2(service=RUNNING)).problems
-    assert (problem.severity, problem.command) == ("warning", "systemctl restart eip-agent")
+def test_crash_loop_is_one_outage_until_a_monitor_has_had_time_to_run() -> None:
+    incident = Incident()
+    assert incident.run(30, n1(service=nginx(CRASHING)), n2()).is_unconfirmed
+    for state in ("failed", "starting", CRASHING, "failed", "restarted"):
+        incident.run(60, n1(service=nginx(state)), n2())
+    incident.run(10, n1(service=RUNNING), n2())
+    assert incident.alerts == [(20, "DOWN (unconfirmed)"), (330, "Resolved")]
 
 
-@pytest.mark.parametrize("state", ["starting", "stopping"])
-def test_operation_in_progress_gets_no_advice_to_force_a_failover(state: str) -> None:
-    assert assess(n1(service=nginx(state)), n2()).problems[0].remediation == {"action": "status"}
+def test_single_restart_within_the_grace_period_is_not_alerted_as_down() -> None:
+    incident = Incident()
+    incident.run(10, n1(service=nginx("failed")), n2())
+    assert incident.run(90, n1(service=nginx("restarted")), n2()).severity == "warning"
+    assert not incident.alerts
 
 
-def test_promotion_in_progress_is_a_recovery() -> None:
+def test_promotion_in_progress_is_named() -> None:
     problem = assess(n1(state="stopped", service=nginx("starting")), n2()).problems[0]
-    assert problem.remediation == {"action": "status"}
-    assert "nginx is starting there" in problem.details
+    assert problem.details == "nginx is starting on n1."
 
 
 @pytest.mark.parametrize(("silent_ms", "severity"), [(8_000, None), (90_000, "warning")])
@@ -295,15 +282,15 @@ WITHOUT_IP = {
     ),
     "unusable interface": (
         assess(IDLE_N1, replace(ACTIVE_N2, private_ips=())),
-        "n2 is running eip, but has no private",
+        "eip is started on n2. n2 has no private",
     ),
     "IP in use elsewhere": (
         assess(n1(state="stopped", public_ips=()), ACTIVE_N2, at=FOREIGN),
-        "n2 is running eip, but may not take 203.0.113.10 from eni-9",
+        "eip is started on n2. n2 may not take 203.0.113.10 from eni-9",
     ),
     "unverified node": (
         assess(IDLE_N1, ACTIVE_N2, membership=ONLY_N1),
-        "Pacemaker runs eip on n2, which is not a confirmed member",
+        f"{N2} reports that it runs eip, but is not a confirmed member",
     ),
     "unverified node that no member sees": (
         assess(n1(ago_ms=60_000), ACTIVE_N2, membership=ONLY_N1),
@@ -319,13 +306,8 @@ def test_service_on_a_node_without_the_ip_is_down(name: str) -> None:
     assert reason in cluster.problems[0].details
 
 
-def test_running_node_without_its_private_ip_gets_the_command_that_assigns_it() -> None:
-    node = replace(ACTIVE_N2, missing_private_ips=ACTIVE_N2.private_ips)
-    assert "assign-private-ip-addresses" in assess(IDLE_N1, node).problems[0].command
-
-
 def test_failback_after_a_denied_move_is_not_planned_work() -> None:
     request = FailoverRequest("r-back", N1, False, NOW - 20_000, NOW + 600_000, is_failback=True)
     cluster = assess(IDLE_N1, ACTIVE_N2, at={**MOVING, "denied_term": 7, "request": request})
     assert cluster.severity == "critical"
-    assert "operator" not in " ".join(problem.message for problem in cluster.problems)
+    assert [problem.kind for problem in cluster.problems][:2] == ["down", "move-refused"]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -10,8 +9,8 @@ from eip_arbiter.decision.models import Membership, Node
 from eip_arbiter.health.checker import ClusterHealth
 from eip_contract.service import ServiceInstance, ServiceStatus
 
-from tests.support.builders import N1, N2, N3, PUBLIC_IP, snapshot, with_ec2_state
-from tests.unit.health.test_problems import CHECKER, DISABLED, assess, n1, n2
+from tests.support.builders import N1, N2, N3, PUBLIC_IP, with_ec2_state
+from tests.unit.health.test_problems import DISABLED, assess, n1, n2
 
 JOINING = Membership((N1, N2), joining=(N3,))
 SILENT = n1(ago_ms=90_000), n2(ago_ms=90_000)
@@ -35,7 +34,9 @@ CASES: dict[str, tuple[tuple[Node, ...], dict[str, Any]]] = {
 def summarize(cluster: ClusterHealth) -> object:
     """Return the cluster's status, without the problems of n3 itself."""
     (health,) = cluster.addresses
-    problems = [(each.key, each.message) for each in cluster.problems if each.subject != N3]
+    problems = [
+        (each.key, each.message) for each in cluster.problems if each.kind != "configuration"
+    ]
     return problems, health.serving, health.failover
 
 
@@ -48,12 +49,7 @@ def test_report_counts_only_after_a_member_has_confirmed_its_sender(name: str) -
     assert summarize(assess(*nodes)) != expected, "without a membership, every node is trusted"
 
 
-def test_check_after_a_report_finds_an_outage_that_a_joining_instance_denies() -> None:
-    state = replace(snapshot(*OFF, n2(3, **DISABLED)), membership=JOINING)
-    assert CHECKER.has_lasting_outage(state, 5_000)
-
-
 def test_joining_instance_is_listed_as_unverified() -> None:
     (problem,) = assess(n1(), n2(), n2(3), membership=JOINING).problems
-    assert problem.key == f"web/{N3}/unverified"
-    assert "no member has confirmed" in problem.message
+    assert problem.key == "web/configuration"
+    assert "no member has confirmed" in problem.details

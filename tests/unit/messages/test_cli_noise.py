@@ -157,7 +157,7 @@ SCENARIOS = {
     "unknown cluster": Scenario(
         "status www", ExitCode.REFUSED, "Unknown cluster 'www'. Known clusters: web"
     ),
-    "status": Scenario("status web", ExitCode.PROBLEMS, "Run: ", standby=BANNED),
+    "status": Scenario("status web", ExitCode.PROBLEMS, "sudo pcs status", standby=BANNED),
     "doctor": Scenario("doctor web", ExitCode.PROBLEMS, "See docs/runbook.md#", standby=UNKNOWN),
     "list": Scenario("list", ExitCode.OK),
     "history": Scenario("history web --verbose", ExitCode.OK, "R050"),

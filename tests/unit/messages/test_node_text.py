@@ -15,7 +15,6 @@ from unittest.mock import Mock
 import pytest
 from eip_arbiter.dashboard.pages import Dashboard
 from eip_arbiter.health.checker import HealthChecker
-from eip_arbiter.health.models import CheckResult
 from eip_arbiter.reconciler.alerts import update_alerts
 from eip_contract.report import parse_report
 from eip_contract.service import ServiceInstance, ServiceStatus
@@ -99,7 +98,7 @@ def render_everything(target: FieldPath, seed: int) -> str:
         return ""
     checker = HealthChecker(POLICY, region.arbiter.clock)
     health = checker.check_record(next(region.read_clusters(["web"])))
-    alerts = update_alerts(health, CheckResult(), region.now_ms + 600_000)[1]
+    alerts = update_alerts(health, {}, region.now_ms + 600_000)[1]
     views = [
         region.call_api({"action": name, "cluster": "web"})
         for name in ("status", "history", "doctor")
@@ -107,7 +106,7 @@ def render_everything(target: FieldPath, seed: int) -> str:
     for node in views[0]["nodes"]:
         del node["failing"]  # This list is data for scripts, and no view displays it.
     views += [region.call_api({"action": "list"}), region.call_api({**failover, "dry_run": True})]
-    dashboard = Dashboard(reader=region, checker=checker, telemetry=Mock(), api_arn="api")
+    dashboard = Dashboard(reader=region, checker=checker, telemetry=Mock())
     views += [dashboard.render(event, "widget") for event in ({}, {"cluster": "web"})]
     return str([views, alerts, notifier.records])
 

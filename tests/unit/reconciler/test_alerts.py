@@ -1,4 +1,4 @@
-"""Which alerts the reconciler sends as a cluster's problems change from minute to minute."""
+"""Which notifications a sequence of checks causes, and how one email presents them."""
 
 from __future__ import annotations
 
@@ -7,259 +7,217 @@ from typing import Any
 
 import pytest
 from eip_arbiter.arbitration.notifications import PROBLEM_OPENED, Notification
-from eip_arbiter.decision.models import FailoverRequest, Node
+from eip_arbiter.aws.mailer import MAX_SUBJECT_CHARS, format_email
+from eip_arbiter.config import Settings
+from eip_arbiter.decision.models import HOUR_MS, ClusterState, Node
 from eip_arbiter.health.checker import HealthChecker
 from eip_arbiter.health.models import CheckResult
 from eip_arbiter.reconciler.alerts import update_alerts
+from eip_contract.report import ResourceState
+from hypothesis import given
+from hypothesis import strategies as st
 
 from tests.support.builders import (
-    N1,
-    N2,
     NOW,
     POLICY,
-    PUBLIC_IP,
     address,
+    claiming,
+    resource,
     snapshot,
-    standing_by,
     with_ec2_state,
 )
-from tests.support.profiles import is_soak_run
-from tests.support.random_problems import (
-    KINDS,
-    ReportOverrides,
-    by_minute,
-    generate_problems,
-    list_paging_errors,
+from tests.unit.health.test_problems import (
+    BANNED,
+    LOST_N1,
+    LOST_N2,
+    PENDING_REQUEST,
+    TWO_IPS,
+    n1,
+    n2,
 )
 
-DOWN, NODE = "web/eip/down", f"web/{N2}/node"
+SETTINGS = Settings("table", "bus", POLICY)
+HEALTHY = n1(), n2()
+NO_STANDBY = n1(), n2(**BANNED)
+STOPPED = n1(state="stopped"), n2()
+SILENT = n1(ago_ms=60_000), n2(ago_ms=60_000)
+SPLIT = n1(**LOST_N2), claiming(state="started", public_ips=())
+AT_RISK = "web is at risk: no node could take over if the active node failed."
+DOWN = "DOWN: no node is serving web (203.0.113.10)."
+SERVING, OK = "Resolved: web is serving again.", "Resolved: web is ok again."
 
 
-class MonitoredCluster:
-    """A cluster that is checked once per simulated minute, and the notifications that result."""
+class Checks:
+    """Checks one cluster once a minute, and records the notifications."""
 
-    def __init__(self, name: str = "web") -> None:
-        self.name, self.minute, self.last_check = name, 0, CheckResult()
-        self.nodes, self.notifications = dict[int, Node](), list[tuple[int, Notification]]()
-        self.check()
+    def __init__(self) -> None:
+        self.now_ms, self.result, self.sent = NOW, CheckResult(), list[Notification]()
 
-    def check(
-        self,
-        first: ReportOverrides = {},  # noqa: B006
-        second: ReportOverrides = {},  # noqa: B006
-        **changes: Any,
-    ) -> None:
-        """Run one check with these changes to the reports of n1 and n2. None sends no report."""
-        now_ms = NOW + 60_000 * self.minute
-        for number, overrides in ((1, first), (2, second)):
-            if overrides is not None:
-                self.nodes[number] = _build_node(number, dict(overrides), now_ms)
-        state = replace(snapshot(*self.nodes.values()), cluster_id=self.name, **changes)
-        cluster = HealthChecker(POLICY, lambda: now_ms).check_cluster(state, self.last_check)
-        alerts, notifications = update_alerts(cluster, self.last_check, now_ms)
-        self.last_check = replace(self.last_check, alerts=alerts)
-        self.notifications += [(self.minute, each) for each in notifications]
-        self.minute += 1
-
-    def run_for(self, minutes: int, kind: str = "", **changes: Any) -> None:
-        """Run one check per minute with a problem from `KINDS`, or without any problem."""
+    def run(self, minutes: int, nodes: tuple[Node, ...], **changes: Any) -> list[str]:
+        """Repeat the nodes' reports for some minutes, and return the new messages."""
+        count = len(self.sent)
         for _ in range(minutes):
-            self.check(*KINDS[kind][1:] if kind else (), **changes)
+            self.check(replace(snapshot(*map(self._repeat_report, nodes)), **changes))
+        return [each.detail["message"] for each in self.sent[count:]]
 
-    @property
-    def events(self) -> list[tuple[str, str]]:
-        """Return "Opened" or "Resolved", and the alert's key, for each notification."""
-        return [(each.detail_type.split()[1], each.detail["key"]) for _, each in self.notifications]
+    def check(self, state: ClusterState) -> None:
+        health = HealthChecker(POLICY, lambda: self.now_ms).check_cluster(state, self.result)
+        alerts, notifications = update_alerts(health, self.result.alerts, self.now_ms)
+        self.result = replace(self.result, alerts=alerts)
+        self.sent += notifications
+        self.now_ms += 60_000
 
+    def silence(self, key: str, minutes: int) -> None:
+        self.result = replace(self.result, silences={key: self.now_ms + minutes * 60_000})
 
-def _build_node(number: int, overrides: dict[str, Any], now_ms: int) -> Node:
-    lost = overrides.pop("lost", ())
-    defaults = {
-        "state": "started" if number == 1 else "stopped",
-        "for_ms": 5_000,
-        "public_ips": (PUBLIC_IP,) if number == 1 else (),
-        "members": [name for name in ("n1", "n2") if name not in lost],
-        "suspects": dict.fromkeys(lost, 5_000),
-    }
-    return standing_by(number, ago_ms=NOW - now_ms + 100, **(defaults | overrides))
-
-
-@pytest.mark.timeout(1_800)
-def test_each_random_problem_opens_and_resolves_one_alert() -> None:
-    cluster_count, minutes = (40, 2 * 24 * 60) if is_soak_run() else (6, 12 * 60)
-    names = [f"c{number}" for number in range(cluster_count)]
-    problems, pages = (
-        generate_problems(names, minutes, seed=1, most_gap=120 if is_soak_run() else 30),
-        [],
-    )
-    schedule = by_minute(problems)
-    for name in names:
-        cluster = MonitoredCluster(name)
-        for minute in range(1, minutes):
-            kind = schedule[name, minute].kind if (name, minute) in schedule else ""
-            cluster.run_for(1, kind)
-        for minute, each in cluster.notifications:
-            key = each.detail["key"].replace(N1, "n1").replace(N2, "n2")
-            pages.append(
-                (minute, "trigger" if each.detail_type == PROBLEM_OPENED else "resolve", key)
-            )
-    assert {problem.kind for problem in problems} == KINDS.keys()
-    assert list_paging_errors(problems, pages) == []
+    def _repeat_report(self, node: Node) -> Node:
+        assert node.report
+        at_ms = node.report.received_at_ms + self.now_ms - NOW
+        return replace(node, report=replace(node.report, received_at_ms=at_ms))
 
 
-def test_standby_node_that_dies_stops_and_boots_causes_one_alert() -> None:
-    web = MonitoredCluster()
-    web.run_for(3, "standby dead")
-    web.nodes[2] = with_ec2_state("stopped", web.nodes[2])
-    web.run_for(3, "standby dead")
-    for state in ("offline", "pending"):
-        web.check({}, {"pacemaker_state": state})
-    web.run_for(2)
-    assert web.events == [("Opened", NODE), ("Resolved", NODE)]
+@pytest.fixture
+def checks() -> Checks:
+    return Checks()
 
 
-def test_outage_opens_its_own_alert_without_resolving_an_open_alert() -> None:
-    web = MonitoredCluster()
-    web.run_for(4, "standby banned")
-    web.run_for(4, "holder dead, standby banned")
-    assert web.events == [("Opened", NODE), ("Opened", DOWN)]
+def test_problem_is_alerted_once_after_its_grace_period_and_then_resolved(checks: Checks) -> None:
+    assert checks.run(2, NO_STANDBY) == []
+    assert checks.run(600, NO_STANDBY) == [AT_RISK]
+    assert checks.run(5, HEALTHY) == [OK]
+    assert checks.result.alerts == {}
 
 
-def test_alert_stays_open_while_another_condition_hides_its_problem() -> None:
-    with_request = {"eip": address(request=FailoverRequest("o", N2, False, NOW, 2**42))}
-    for kind, hidden_by, changes in (
-        ("split-brain", "both dead", {}),
-        ("no scheduler", "standby dead", {}),
-        ("standby banned", "standby banned", {"addresses": with_request}),
-        ("failed on both", "holder's agent ended", {}),
-    ):
-        web = MonitoredCluster()
-        web.run_for(4, kind)
-        web.run_for(4, hidden_by, **changes)
-        assert {event for event, _ in web.events} == {"Opened"}, kind
-
-
-def test_problem_that_flaps_all_day_becomes_one_alert_with_a_count() -> None:
-    web = MonitoredCluster()
-    for _ in range(240):
-        web.run_for(3, "standby sick")
-        web.run_for(3)
-    web.run_for(31)
-    assert [event for event, _ in web.events] == ["Opened", "Resolved"] * 3
-    assert "has occurred 3 times" in web.notifications[-2][1].detail["details"]
-    assert "The problem occurred 240 times" in web.notifications[-1][1].detail["details"]
-
-
-def test_brief_problem_opens_an_alert_once_it_repeats() -> None:
-    web = MonitoredCluster()
-    for _ in range(9):
-        web.run_for(1, "a blip")
-        web.run_for(2)
-    assert web.events == [("Opened", NODE)]
-
-
-def test_flapping_problem_that_persists_is_sent_again_under_its_open_alert() -> None:
-    web = MonitoredCluster()
-    for _ in range(3):
-        web.run_for(2, "standby dead")
-        web.run_for(2)
-    web.run_for(60, "standby dead")
-    assert web.events[-2:] == [("Opened", NODE)] * 2
-
-
-def test_silence_resolves_the_alert_does_not_mute_an_outage_and_expires_on_time() -> None:
-    web = MonitoredCluster()
-    web.run_for(4, "standby banned")
-    web.last_check = replace(web.last_check, silences={NODE: NOW + 20 * 60_000})
-    web.run_for(4, "standby banned")
-    assert (
-        web.notifications[-1][1]
-        .detail["message"]
-        .startswith("Silenced until 2026-11-22 13:20:00 UTC")
-    )
-    web.run_for(2, "failed on both")
-    web.run_for(12, "standby banned")
-    assert web.events[1:] == [
-        ("Resolved", NODE),
-        ("Opened", DOWN),
-        ("Resolved", DOWN),
-        ("Opened", NODE),
-    ]
-    assert web.notifications[-1][0] == 20
-
-
-def test_unconfirmed_outage_resolves_when_served_and_real_outage_includes_remediation() -> None:
-    web = MonitoredCluster()
-    web.run_for(3, "both dead")
-    web.run_for(9, "holder's agent ended")
-    assert ("Resolved", DOWN) not in web.events
-    web.run_for(1)
-    assert ("Resolved", DOWN) in web.events
-    web.run_for(2, "holder dead, standby banned")
-    assert web.notifications[-1][1].detail["command"] == "eip-agent doctor"
-
-
-def test_open_outage_alert_is_sent_again_when_a_remediation_becomes_available() -> None:
-    web = MonitoredCluster()
-    web.run_for(3, "both dead")
-    web.run_for(9, "holder dead, standby banned")
-    commands = [each.detail["command"] for _, each in web.notifications]
-    assert commands == ["systemctl restart eip-agent", "eip-agent doctor"]
-    assert [each.detail.get("is_update") for _, each in web.notifications] == [None, True]
-    assert [each.detail.get("is_unconfirmed") for _, each in web.notifications] == [True, None]
-
-
-def test_flapping_alert_resolves_after_its_problem_was_hidden_for_a_long_time() -> None:
-    web = MonitoredCluster()
-    for _ in range(3):
-        web.run_for(1, "no scheduler")
-        web.run_for(1)
-    web.run_for(70, "standby dead")
-    web.run_for(1)
-    assert web.events.count(("Resolved", "web/eip/failover")) == 1
-
-
-def test_brief_downtime_during_repeated_switchovers_does_not_open_an_alert() -> None:
-    web, with_request = (
-        MonitoredCluster(),
-        {"eip": address(request=FailoverRequest("o", N2, False, NOW, 2**42))},
-    )
+def test_grace_period_starts_again_with_each_occurrence(checks: Checks) -> None:
     for _ in range(5):
-        web.check({"state": "stopped"}, addresses=with_request)
-        web.run_for(20)
-    assert web.events == []
+        assert checks.run(2, NO_STANDBY) + checks.run(1, HEALTHY) == []
 
 
-def test_silenced_outage_does_not_suppress_a_later_problem() -> None:
-    web = MonitoredCluster()
-    web.last_check = replace(web.last_check, silences={DOWN: 2**42})
-    for _ in range(10):
-        web.check({"state": "stopped"})
-    assert web.events == []
-    for _ in range(3):
-        web.check({"state": "stopped"}, {"pacemaker_state": "standby"})
-    assert web.events == [("Opened", NODE)]
+def test_standby_node_that_dies_stops_and_boots_causes_one_alert(checks: Checks) -> None:
+    dead = n2(ago_ms=60_000)
+    stages = (dead, with_ec2_state("stopped", dead), n2(pacemaker_state="offline"), n2())
+    assert [text for node in stages for text in checks.run(5, (n1(), node))] == [AT_RISK, OK]
 
 
-def test_outage_alert_stays_open_when_the_holder_is_removed() -> None:
-    web = MonitoredCluster()
-    web.run_for(3, "failed on both")
-    web.run_for(3, "failed on both", addresses={"eip": address(holder=None, interface_id="eni-9")})
-    assert [event for event, key in web.events if key == DOWN] == ["Opened"]
+def test_outage_neither_opens_nor_resolves_other_alerts(checks: Checks) -> None:
+    assert checks.run(2, SPLIT) == ["web is at risk: the cluster is partitioned (split-brain)."]
+    assert checks.run(10, (n1(ago_ms=60_000), n2(**LOST_N1, **BANNED))) == [DOWN]
+    assert checks.run(1, HEALTHY) == [OK, SERVING]
 
 
-def test_problem_that_recurs_as_a_consequence_does_not_keep_its_old_count() -> None:
-    web = MonitoredCluster()
-    for kind in ("standby banned", "standby banned", "failed on both", "standby banned"):
-        web.run_for(4, kind)
-        web.run_for(45)
-    assert [each.detail["count"] for _, each in web.notifications][-1] == 1
+def test_failover_request_does_not_resolve_the_alert_that_it_hides(checks: Checks) -> None:
+    assert checks.run(3, NO_STANDBY) == [AT_RISK]
+    assert checks.run(1, NO_STANDBY, addresses={"eip": address(**PENDING_REQUEST)}) == []
+    assert checks.run(5, NO_STANDBY) == []
 
 
-def test_outage_is_alerted_once_more_when_its_repair_becomes_known() -> None:
-    unknown = {"state": "stopped", "for_ms": 20_000, "lost": ("n1", "n2"), "could_run": None}
-    known = {**unknown, "could_run": False}
-    cluster = MonitoredCluster()
-    for fields in (unknown, known, unknown, known):
-        cluster.check(fields, fields)
-    assert [each.detail["action"] for _, each in cluster.notifications] == ["doctor", "repair"]
+def test_alert_stays_open_while_a_worse_problem_states_its_facts(checks: Checks) -> None:
+    dead = n2(3, ago_ms=60_000)
+    assert checks.run(3, (*HEALTHY, dead)) == [
+        "web is at risk: a node is offline or does not report (n3)."
+    ]
+    assert checks.run(3, (*NO_STANDBY, dead)) == [AT_RISK]
+    assert checks.run(3, (*HEALTHY, dead)) == [
+        "Resolved: web no longer has the problem no-standby."
+    ]
+
+
+def test_unconfirmed_outage_is_updated_once_when_it_is_confirmed(checks: Checks) -> None:
+    (message,) = checks.run(3, SILENT)
+    assert message.startswith("DOWN (unconfirmed)")
+    assert checks.run(3, STOPPED) == [f"Update: {DOWN}"]
+    assert checks.run(3, SILENT) + checks.run(3, STOPPED) == []
+    assert checks.run(1, HEALTHY) == [SERVING]
+
+
+def test_outage_of_a_second_ip_updates_the_alert_and_both_must_recover(checks: Checks) -> None:
+    def run(*failed: str) -> list[str]:
+        running = resource(1, {"state": "started"}, for_ms=60_000)
+        states = {
+            name: ResourceState("failed", 60_000) if name in failed else running for name in TWO_IPS
+        }
+        ready = dict.fromkeys(TWO_IPS, ResourceState("stopped", 60_000, could_run=True))
+        nodes = n1(resources=states, public_ips=None), n2(resources=ready)
+        return checks.run(1, nodes, addresses=TWO_IPS)
+
+    assert run("eip") == [DOWN]
+    assert run("eip", "db") == [
+        "Update: DOWN: no node is serving web (203.0.113.11, 203.0.113.10)."
+    ]
+    assert run("db") == []
+    assert run() == [SERVING]
+
+
+def test_outage_of_unknown_age_is_alerted_by_the_first_check(checks: Checks) -> None:
+    moved_away = {"eip": address(changed_at_ms=NOW - HOUR_MS)}
+    assert checks.run(1, (n1(public_ips=()), n2()), addresses=moved_away) == [DOWN]
+
+
+def test_outage_stays_open_when_the_holder_is_removed(checks: Checks) -> None:
+    assert checks.run(2, STOPPED) == [DOWN]
+    assert checks.run(5, (n2(),), addresses={"eip": address(holder=None)}) == []
+
+
+def test_cluster_that_leaves_closes_its_alert_without_claiming_a_recovery(checks: Checks) -> None:
+    checks.run(2, STOPPED)
+    checks.check(ClusterState("web", 9))
+    assert checks.sent[-1].detail["message"] == "Closed: the arbiter no longer manages web."
+
+
+@pytest.mark.parametrize("key", ["web", "web/no-standby"])
+def test_silence_closes_the_alert_does_not_cover_an_outage_and_expires(
+    checks: Checks, key: str
+) -> None:
+    checks.run(3, NO_STANDBY)
+    checks.silence(key, minutes=10)
+    (message,) = checks.run(5, NO_STANDBY)
+    assert message.startswith("Silenced: web/no-standby, until ")
+    assert checks.run(2, (n1(state="stopped"), n2(**BANNED))) == [DOWN]
+    assert checks.run(3, NO_STANDBY) == [SERVING]
+    assert checks.run(1, NO_STANDBY) == [AT_RISK]
+
+
+@given(st.lists(st.sampled_from([HEALTHY, NO_STANDBY, STOPPED, SILENT, SPLIT]), max_size=25))
+def test_alerts_of_each_key_alternate_and_all_end(conditions: list[tuple[Node, ...]]) -> None:
+    checks, open_keys = Checks(), set[str]()
+    for nodes in (*conditions, HEALTHY):
+        checks.run(1, nodes)
+    for notification in checks.sent:
+        key, is_opened = notification.detail["key"], notification.detail_type == PROBLEM_OPENED
+        assert (key in open_keys) == (not is_opened or notification.detail["is_update"])
+        open_keys = open_keys | {key} if is_opened else open_keys - {key}
+        assert is_opened or "DOWN" not in notification.detail["message"]
+    assert not open_keys
+
+
+# The email.
+
+
+def collect(cluster_id: str, *conditions: tuple[Node, ...]) -> list[Notification]:
+    checks = Checks()
+    for nodes in conditions:
+        checks.run(3, nodes, cluster_id=cluster_id)
+    return checks.sent
+
+
+def test_email_about_several_clusters_starts_with_the_outages() -> None:
+    changes = {"a": collect("a", NO_STANDBY), "b": collect("b", STOPPED)}
+    subject, body = format_email(changes, ["b", "old"], SETTINGS)
+    assert subject.startswith("DOWN: 2 clusters")
+    assert body.startswith("Clusters that are DOWN (2): b, old\n")
+    assert body.index("no node is serving b") < body.index("a is at risk")
+
+
+def test_retried_email_does_not_lead_with_an_outage_that_has_ended() -> None:
+    subject, body = format_email({"web": collect("web", STOPPED, HEALTHY)}, [], SETTINGS)
+    assert subject == SERVING
+    assert body.startswith(SERVING)
+    assert DOWN in body
+
+
+def test_email_about_a_huge_fleet_is_within_the_limits_of_sns() -> None:
+    notifications, ids = collect("web", STOPPED), [f"{n:064}" for n in range(10_000)]
+    subject, body = format_email(dict.fromkeys(ids, notifications), ids, SETTINGS)
+    assert (len(subject), subject.isascii()) == (MAX_SUBJECT_CHARS, True)
+    assert len(body.encode()) < 256 * 1024
+    assert "which the clusters' histories contain" in body

@@ -92,6 +92,14 @@
   expect: {rule: R020, kind: update}
   message: "failover request ops-1 ended: n2 has not read the request; `eip-agent doctor` on that node shows the cause"
 
+- name: request-survives-agent-restart
+  description: The first report of a restarted agent is sent before the agent has read the state.
+  extends: request-is-not-read
+  changes: {nodes.n2.incarnation: 1795352399}
+  near_miss_of: R020
+  expect: {rule: R999, kind: keep, routine: true}
+  message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
+
 - name: request-expires
   description: Pacemaker has been busy for ten minutes.
   extends: request-waits-for-pacemaker

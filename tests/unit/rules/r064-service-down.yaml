@@ -11,6 +11,13 @@
   expect: {rule: R064, kind: grant, to: n2}
   message: "n2 gets 203.0.113.10 (eip): the service is down on n1"
 
+- name: claimant-has-just-restarted-its-service
+  description: A restarted service counts as running, although no monitor has checked it yet.
+  extends: service-is-down-behind-the-followed-resource
+  changes: {nodes.n1.service: crashing, nodes.n2.service: restarted}
+  expect: {rule: R064, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip): the service is down on n1"
+
 - name: service-may-be-restarting-on-the-holder
   description: A restart in place does not move the IP.
   extends: service-is-down-behind-the-followed-resource

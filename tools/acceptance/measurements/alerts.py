@@ -10,22 +10,24 @@ from tools.acceptance.checks import Result, pass_if
 from tools.acceptance.run import CLUSTER, Run
 
 ALARM_REASON = "Triggered by the acceptance test"
+RECONCILER_INTERVAL_SECONDS = 60
 
 
 def check_alarm(run: Run) -> list[Result]:
     """Put an alarm into the ALARM state and wait for its message. CloudWatch resets the state."""
-    # ReconcilerAlarm is unsuitable, because it runs no actions during its warm-up.
-    name = run.stacks.get_resources(run.names.arbiter_stack)["EventsLostAlarm"]
+    # ArbiterAlarm is unsuitable, because it runs no actions during its warm-up.
+    name = run.stacks.get_resources(run.names.arbiter_stack)["NotificationsAlarm"]
     run.client("cloudwatch").set_alarm_state(
         AlarmName=name, StateValue="ALARM", StateReason=ALARM_REASON
     )
     # Match the reason instead of the name, because the alarm could also fire by itself.
-    return [_wait_for_message(run, "alarm", ALARM_REASON)]
+    return [_wait_for_message(run, "alarm", ALARM_REASON, run.timing.propagation_timeout)]
 
 
 def check_notification(run: Run) -> list[Result]:
-    """Wait for the email about the manual failover."""
-    return [_wait_for_message(run, "notification", f"\neip-arbiter history {CLUSTER} ")]
+    """Wait for the email about the manual failover, which the reconciler's next run sends."""
+    timeout = RECONCILER_INTERVAL_SECONDS + run.timing.propagation_timeout
+    return [_wait_for_message(run, "notification", f"\neip-arbiter history {CLUSTER} ", timeout)]
 
 
 def ensure_queue(run: Run) -> str:
@@ -55,8 +57,8 @@ def ensure_queue(run: Run) -> str:
     return url
 
 
-def _wait_for_message(run: Run, check_id: str, text: str) -> Result:
-    """Wait for a message that contains `text`, and discard all other messages."""
+def _wait_for_message(run: Run, check_id: str, text: str, timeout: float) -> Result:
+    """Wait `timeout` seconds for a message that contains `text`, and discard all other messages."""
     sqs, url, timing = run.client("sqs"), ensure_queue(run), run.timing
 
     def has_arrived() -> bool:
@@ -65,5 +67,5 @@ def _wait_for_message(run: Run, check_id: str, text: str) -> Result:
             sqs.delete_message(QueueUrl=url, ReceiptHandle=message["ReceiptHandle"])
         return any(text in message["Body"] for message in messages)
 
-    arrived = timing.poll(has_arrived, timing.propagation_timeout, timing.fast_poll_interval)
+    arrived = timing.poll(has_arrived, timeout, timing.fast_poll_interval)
     return Result(check_id, "delivered" if arrived else "not delivered", pass_if(arrived))

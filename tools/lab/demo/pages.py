@@ -1,19 +1,13 @@
-"""The HTML pages of `make demo ARGS=--serve`.
-
-The main page shows the dashboard widget and the fault panel. Two other pages replace the dialogs
-that CloudWatch shows before and after a widget calls a function.
-"""
+"""The HTML page of `make demo ARGS=--serve`, with the dashboard widget and the fault panel."""
 
 from __future__ import annotations
 
 import html
-import json
-from dataclasses import asdict, dataclass
-from typing import Any
+from dataclasses import dataclass
 from urllib.parse import urlencode
 
 from tools.lab.demo.fault_panel import FaultPanel
-from tools.lab.demo.widget import Action, Widget, build_hidden_inputs, render_with_forms
+from tools.lab.demo.widget import Widget, build_hidden_inputs, render_with_forms
 
 _TITLE = "EIP Arbiter demo"
 _STYLE = """
@@ -26,13 +20,9 @@ a{color:inherit}h1,h2{font-size:16px;margin:0 0 6px}p{margin:4px 0}
 #widget{flex:1 1 0;min-width:0}#faults{flex:0 0 190px}
 #widget form{display:inline}
 #faults form{margin:0 0 6px}#faults h2+p{margin-bottom:10px}#faults hr{border:0;margin:12px 0 0}
-#faults button,.choice button{font:inherit;width:100%;min-height:34px;cursor:pointer;color:inherit;
+#faults button{font:inherit;width:100%;min-height:34px;cursor:pointer;color:inherit;
 background:none;border:1px solid #8b95a1;border-radius:6px;padding:5px 10px;text-align:left}
 #faults button[aria-pressed=true]{background:#b3261e;border-color:#b3261e;color:#fff}
-.choice{display:flex;gap:10px;max-width:420px;margin:14px 0}.choice form{flex:1}
-.choice button{min-height:44px;text-align:center;font-weight:600}
-main.dialog{max-width:640px}main.dialog h1{font-size:19px}
-pre{white-space:pre-wrap;overflow-wrap:anywhere}
 @media (max-width:860px){.columns{display:block}#faults{margin-top:20px}}
 """
 _REFRESH_SCRIPT = """
@@ -44,11 +34,9 @@ const refresh = async () => {
   for (const id of ["widget", "faults"]) {
     const before = document.getElementById(id), after = fresh.getElementById(id);
     if (!before || !after) continue;
-    const controls = (part) => [...part.querySelectorAll("button,summary")];
+    const controls = (part) => [...part.querySelectorAll("button")];
     const focused = controls(before).indexOf(document.activeElement);
-    const open = [...before.querySelectorAll("details")].map((item) => item.open);
     before.replaceWith(after);
-    after.querySelectorAll("details").forEach((item, i) => { item.open = open[i] ?? item.open; });
     if (focused >= 0) controls(after)[focused]?.focus({ preventScroll: true });
   }
 };
@@ -108,35 +96,6 @@ def _render_fault_panel(panel: FaultPanel, state: PageState) -> str:
     error = f"<p>{html.escape(panel.error)}</p>" if panel.error else ""
     hint = "<p>Power off the active node, and watch the standby node take over.</p>"
     return f'<aside id="faults"><h2>Inject a fault</h2>{hint}{"".join(parts)}{error}</aside>'
-
-
-def render_confirmation(action: Action, state: PageState) -> str:
-    """Render the confirmation before a function call, with the safe choice first."""
-    question, question_mark, details = (action.confirmation or "Call the function?").partition("?")
-    fields = _render_hidden_inputs({**state.get_form_fields(), **asdict(action)})
-    yes = f'<form method="post" action="/call">{fields}<button>Yes</button></form>'
-    prompt = (
-        f"<h1>{html.escape(question + question_mark)}</h1><p>{html.escape(details.strip())}</p>"
-    )
-    choice = f'<div class="choice">{_render_back_button("No", state)}{yes}</div>'
-    return _render_document(f'<main class="dialog">{prompt}{choice}</main>', state)
-
-
-def render_response(result: Any, state: PageState) -> str:
-    """Render a function's message, followed by the raw response that CloudWatch would show."""
-    message = result.get("message") if isinstance(result, dict) else None
-    raw_json = html.escape(json.dumps(result, indent=2))
-    heading = f"<h1>{html.escape(str(message or ''))}</h1>"
-    back = f'<div class="choice">{_render_back_button("Back", state)}</div>'
-    return _render_document(
-        f'<main class="dialog">{heading}{back}<pre>{raw_json}</pre></main>', state
-    )
-
-
-def _render_back_button(label: str, state: PageState) -> str:
-    """Render a button that returns to the previous view of the widget."""
-    fields = _render_hidden_inputs({"theme": state.theme, "forms": state.forms})
-    return f'<form method="get" action="/">{fields}<button>{label}</button></form>'
 
 
 def _render_hidden_inputs(fields: dict[str, str]) -> str:

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any, Self
 from urllib.parse import parse_qs, urlencode, urlsplit
 
 from tools.lab.demo.fault_panel import FaultPanel
-from tools.lab.demo.pages import PageState, render_confirmation, render_dashboard, render_response
-from tools.lab.demo.widget import Action, sanitize_widget
+from tools.lab.demo.pages import PageState, render_dashboard
+from tools.lab.demo.widget import sanitize_widget
 from tools.lab.emulator.server import explain_bind_errors
 
 if TYPE_CHECKING:
@@ -58,7 +58,7 @@ class WidgetServer(http.server.ThreadingHTTPServer):
             self.fault_panel.close()
 
     def render_page(self, payload: dict[str, Any], state: PageState, nonce: str) -> str:
-        """Invoke the dashboard function with a button's payload, if any, and render the page."""
+        """Invoke the dashboard function with a link's payload, if any, and render the page."""
         forms = (
             _parse_json_object(state.forms) if self.aws.assumptions.widgets_receive_forms else {}
         )
@@ -92,7 +92,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
             self._send(404, "Page not found")
 
     def do_POST(self) -> None:
-        """Show a confirmation, call a function, or toggle a fault."""
+        """Toggle a fault."""
         length = min(int(self.headers.get("Content-Length") or 0), _MAX_BODY_BYTES)
         form = parse_qs(self.rfile.read(length).decode("utf-8", "replace"))
         fields = {name: values[0] for name, values in form.items()}
@@ -102,14 +102,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         ):
             self._send(403, "Forbidden: reload the demo page and try again")
             return
-        action = Action(
-            fields.get("endpoint", ""), fields.get("payload", ""), fields.get("confirmation", "")
-        )
-        if self.path == "/confirm":
-            self._send(200, render_confirmation(action, state))
-        elif self.path == "/call":
-            self._send(200, render_response(self._call(action), state))
-        elif self.path == "/break" and self.server.fault_panel:
+        if self.path == "/break" and self.server.fault_panel:
             self.server.fault_panel.press(fields.get("switch", ""))
             self.send_response(303)
             self.send_header(
@@ -124,9 +117,6 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         return PageState(
             self.server.token, dark, json.dumps(_parse_json_object(fields.get("forms", "")))
         )
-
-    def _call(self, action: Action) -> Any:
-        return self.server.aws.functions.invoke(action.endpoint, action.payload.encode()).result
 
     def _is_local(self) -> bool:
         """Return True if the Host header is a loopback name. This prevents DNS rebinding."""

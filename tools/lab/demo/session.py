@@ -107,6 +107,13 @@ def serve(port: int, aws_port: int) -> None:
         deployment.cluster.wait_until(
             is_ready, "n1 serves and the doctor finds no problem", _READY_TIMEOUT_SECONDS
         )
+        # The dashboard lists a cluster only after a reconciler run has checked it. A run can fail,
+        # and it is skipped while another run is in progress.
+        deployment.cluster.wait_until(
+            lambda: bool((aws.invoke("Reconciler", {}).result or {}).get("clusters")),
+            "the reconciler has checked the cluster",
+            _READY_TIMEOUT_SECONDS,
+        )
         key, secret = aws.credentials("operator")
         variables = {
             "AWS_ENDPOINT_URL": aws.endpoint_url,

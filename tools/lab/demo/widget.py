@@ -1,4 +1,4 @@
-"""An emulation of how the CloudWatch console sanitizes a custom widget and handles its buttons.
+"""An emulation of how the CloudWatch console sanitizes a custom widget and handles its links.
 
 The emulation is strict: it removes all markup that the documentation does not clearly allow.
 
@@ -17,31 +17,18 @@ from html.parser import HTMLParser
 
 ACTION = "cwdb-action"
 ELEMENTS = frozenset({
-    "a", "b", "br", "button", "caption", "code", "details", "div", "h1", "h2", "h3", "input", "li",
-    "nav", "ol", "p", "pre", "section", "span", "style", "summary", "table", "tbody", "td", "th",
-    "thead", "tr", "ul",
-    "svg", "path", "rect", "text", "title",
+    "b", "button", "code", "div", "h2", "h3", "input", "nav", "p", "span", "style", "table",
+    "tbody", "td", "th", "thead", "tr",
     ACTION,
 })  # fmt: skip
-"""A conservative subset of SVG and of the "most HTML tags" that CloudWatch supports.
+"""A conservative subset of the "most HTML tags" that CloudWatch supports.
 
 The documentation states that CloudWatch removes `iframe`, `use` and all JavaScript.
 """
-ATTRIBUTES = frozenset({
-    "class", "name", "open", "role", "scope", "style", "type", "value",
-    "d", "height", "rx", "text-anchor", "viewbox", "width", "x", "y",
-    "action", "confirmation", "display", "endpoint",
-})  # fmt: skip
-_VOID_ELEMENTS = frozenset({"br", "input"})
-
-
-@dataclasses.dataclass(frozen=True, slots=True)
-class Action:
-    """A function call that a widget offers: the function's ARN, the payload and the prompt."""
-
-    endpoint: str
-    payload: str
-    confirmation: str
+ATTRIBUTES = frozenset(
+    {"action", "class", "endpoint", "name", "role", "scope", "style", "type", "value"}
+)
+_VOID_ELEMENTS = frozenset({"input"})
 
 
 @dataclasses.dataclass
@@ -147,8 +134,11 @@ def render_with_forms(widget: Widget, widget_arn: str, *, hidden_fields: dict[st
 
     Args:
         widget: The sanitized widget.
-        widget_arn: The only function whose response may replace the widget's content.
+        widget_arn: The only function that an action may invoke.
         hidden_fields: Additional fields for every form.
+
+    Raises:
+        ValueError: An action invokes another function, or has no element to click.
     """
     root = copy.deepcopy(widget.root)
     for node in list(root.walk()):
@@ -169,18 +159,12 @@ def _build_form(
     element: Node, action: Node, widget_arn: str, hidden_fields: dict[str, str]
 ) -> Node:
     """Build a form that does what CloudWatch does when the element is clicked."""
-    attributes, payload = action.attributes, action.get_text()
+    endpoint, payload = action.attributes["endpoint"], action.get_text()
     json.loads(payload)
-    endpoint = attributes["endpoint"]
-    if attributes.get("display", "widget") == "widget":
-        if endpoint != widget_arn:
-            raise ValueError(f"{endpoint} would replace the widget, but is not its function")
-        fields = {**hidden_fields, "call": payload}
-        form = Node("form", {"method": "get", "action": "/"})
-    else:
-        call = Action(endpoint, payload, attributes.get("confirmation", ""))
-        fields = {**hidden_fields, **dataclasses.asdict(call)}
-        form = Node("form", {"method": "post", "action": "/confirm"})
+    if endpoint != widget_arn:
+        raise ValueError(f"{endpoint} is not the widget's function")
+    fields = {**hidden_fields, "call": payload}
+    form = Node("form", {"method": "get", "action": "/"})
     buttons = [node for node in element.walk() if node.tag == "button"]
     if not buttons:
         element = Node("button", {}, [element])

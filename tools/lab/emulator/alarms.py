@@ -8,6 +8,7 @@ from __future__ import annotations
 import dataclasses
 import json
 import operator
+import re
 import time
 from datetime import UTC, datetime
 from enum import Enum
@@ -95,6 +96,16 @@ class Change:
     reason: str
 
 
+@dataclasses.dataclass(frozen=True, slots=True)
+class _Input:
+    """A metric that an alarm adds to its value, or subtracts if `sign` is -1."""
+
+    metric: Metric
+    statistic: str
+    period_seconds: float
+    sign: int = 1
+
+
 class Alarm:
     """An alarm's CloudFormation properties and current state."""
 
@@ -110,9 +121,9 @@ class Alarm:
         self._breaches = _COMPARISONS.get(properties["ComparisonOperator"])
         self._threshold = float(properties.get("Threshold", 0))
         self._inputs = _parse_inputs(properties)
-        if self._breaches is None or {stat for _, stat, _ in self._inputs} - STATISTICS.keys():
+        if self._breaches is None or {each.statistic for each in self._inputs} - STATISTICS.keys():
             raise UnsupportedAlarmError(f"{name}: the comparison or statistic is not supported")
-        (self._period,) = {period for _, _, period in self._inputs}
+        (self._period,) = {each.period_seconds for each in self._inputs}
         warm_up = properties.get("WarmUpConfiguration", {})
         if warm_up.keys() - {"WarmUpPeriodDurationInMinutes"}:
             raise UnsupportedAlarmError(f"{name}: only the duration of a warm-up is supported")
@@ -130,7 +141,7 @@ class Alarm:
     def find_breaches(self, metrics: Metrics, now: float) -> list[bool | None]:
         """Return whether each period in the evaluation range breaches, oldest first.
 
-        The range ends on a whole minute. As with `+` in metric math, a missing value counts as 0.
+        The range ends on a whole minute. As in metric math, a missing value counts as 0.
         The result for a period is None only if all metrics are missing.
         """
         end, count = now // MINUTE * MINUTE, self.rule.periods + EXTRA_PERIODS
@@ -138,33 +149,46 @@ class Alarm:
             (end - (age + 1) * self._period, end - age * self._period)
             for age in reversed(range(count))
         ]
-        series = [metrics.values(metric, stat, periods, now) for metric, stat, _ in self._inputs]
+        series = [
+            metrics.values(each.metric, each.statistic, periods, now) for each in self._inputs
+        ]
         breaching: list[bool | None] = []
         for values in zip(*series, strict=True):
-            known = [value for value in values if value is not None]
+            terms = zip(self._inputs, values, strict=True)
+            known = [each.sign * value for each, value in terms if value is not None]
             assert self._breaches  # noqa: S101 - validated in __init__
             breaching.append(self._breaches(sum(known), self._threshold) if known else None)
         return breaching
 
 
-def _parse_inputs(properties: Mapping[str, Any]) -> list[tuple[Metric, str, float]]:
-    """Return the metric, statistic and period of each input of an alarm.
+def _parse_inputs(properties: Mapping[str, Any]) -> list[_Input]:
+    """Return the inputs of an alarm.
 
     Raises:
-        UnsupportedAlarmError: The alarm uses metric math other than the sum of all its metrics.
+        UnsupportedAlarmError: The alarm uses metric math other than adding or subtracting each of
+            its metrics once, in their order.
     """
     if "Metrics" not in properties:
         period = float(properties["Period"])
-        return [(_parse_metric(properties), properties.get("Statistic", ""), period)]
+        return [_Input(_parse_metric(properties), properties.get("Statistic", ""), period)]
     queries = properties["Metrics"]
     returned = [query for query in queries if query.get("ReturnData", True)]
-    stats = [query["MetricStat"] for query in queries if "MetricStat" in query]
-    sum_of_all = " + ".join(query["Id"] for query in queries if "MetricStat" in query)
-    if len(returned) != 1 or returned[0].get("Expression") != sum_of_all:
+    stats = {query["Id"]: query["MetricStat"] for query in queries if "MetricStat" in query}
+    expression = returned[0].get("Expression", "") if len(returned) == 1 else ""
+    if re.split(" [+-] ", expression) != list(stats):
         raise UnsupportedAlarmError(
-            f"metric math supports only the sum of all metrics: {sum_of_all}"
+            f"metric math supports only the sum or difference of all metrics: {', '.join(stats)}"
         )
-    return [(_parse_metric(stat["Metric"]), stat["Stat"], float(stat["Period"])) for stat in stats]
+    subtracted_ids = re.findall(r" - (\w+)", expression)
+    return [
+        _Input(
+            _parse_metric(stat["Metric"]),
+            stat["Stat"],
+            float(stat["Period"]),
+            sign=-1 if query_id in subtracted_ids else 1,
+        )
+        for query_id, stat in stats.items()
+    ]
 
 
 def _parse_metric(properties: Mapping[str, Any]) -> Metric:

@@ -16,9 +16,13 @@ from typing import Any, NamedTuple
 from eip_contract.validation import NAME_PATTERN, SUBJECT_PATTERN, FieldReader
 
 RUNNING, DISABLED, UNMANAGED, UNKNOWN = "running", "disabled", "unmanaged", "unknown"
-INTERRUPTED_STATES = ("stopped", "failed", "starting", "stopping", "unpromoted")
+RESTARTED = "restarted"
+"""A resource runs again after a failure, but no recurring monitor has had time to check it."""
+CRASHING = "crashing"
+"""Like `RESTARTED`, but the resource has also failed to recover from its previous failure."""
+INTERRUPTED_STATES = ("stopped", "failed", "starting", "stopping", "unpromoted", CRASHING)
 """The states in which a resource is supposed to serve clients, but does not."""
-SERVICE_STATES = (RUNNING, *INTERRUPTED_STATES, DISABLED, UNMANAGED, UNKNOWN)
+SERVICE_STATES = (RUNNING, RESTARTED, *INTERRUPTED_STATES, DISABLED, UNMANAGED, UNKNOWN)
 """The values of `ServiceInstance.state`."""
 MAX_SERVICE_ENTRIES = 16
 """The most instances, and the most resource names, in a `ServiceStatus`."""
@@ -53,7 +57,6 @@ class ServiceStatus:
         resources: The names of the service's resources, nearest to the IP first. Only a node that
             runs the followed resource lists them, which keeps the stored state small.
         interrupted_for_ms: How long the service has been interrupted on all members, or 0.
-        is_recovering: The service is interrupted, and Pacemaker is starting or stopping resources.
         is_disabled: An operator has stopped the followed resource or one that it depends on.
             While Pacemaker is not running, a node still reports this field if it was last true.
     """
@@ -62,7 +65,6 @@ class ServiceStatus:
     active_on: tuple[str, ...] = ()
     resources: tuple[str, ...] = ()
     interrupted_for_ms: int = 0
-    is_recovering: bool = False
     is_disabled: bool = False
 
     @property
@@ -84,7 +86,6 @@ class ServiceStatus:
             "active_on": list(self.active_on),
             "resources": list(self.resources),
             "interrupted_for_ms": self.interrupted_for_ms,
-            "is_recovering": self.is_recovering,
             "is_disabled": self.is_disabled,
         }
 
@@ -109,7 +110,6 @@ def read_service_status(resource: FieldReader) -> ServiceStatus:
         active_on=tuple(node for node in nodes if NAME_PATTERN.match(keep_valid_name(node))),
         resources=tuple(filter(keep_valid_name, names)),
         interrupted_for_ms=service.read_integer("interrupted_for_ms"),
-        is_recovering=service.read_boolean("is_recovering"),
         is_disabled=service.read_boolean("is_disabled"),
     )
 

@@ -19,7 +19,6 @@ from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.aws.clients import DYNAMODB_CONFIG, EC2_CONFIG, EVENTS_CONFIG
 from eip_arbiter.aws.dynamodb import DynamoDbStore
 from eip_arbiter.aws.ec2 import build_ec2
-from eip_arbiter.aws.email_limiter import EmailLimiter, EmailStore
 from eip_arbiter.aws.notifier import AwsNotifier
 from eip_arbiter.aws.telemetry import PowertoolsTelemetry
 from eip_arbiter.config import Settings, read_settings
@@ -66,7 +65,7 @@ class App:
         client: EC2Client = self._create_client("ec2", config=EC2_CONFIG)
         return client
 
-    def create_arbiter(self, *, is_reconciler: bool = False) -> Arbiter:
+    def create_arbiter(self) -> Arbiter:
         """Create the arbiter and the AWS clients that it needs to move a floating IP."""
         events = self._create_client("events", config=EVENTS_CONFIG)
         return build_arbiter(
@@ -75,7 +74,6 @@ class App:
             ec2=self.ec2,
             telemetry=self.telemetry,
             events=events,
-            is_reconciler=is_reconciler,
         )
 
 
@@ -87,7 +85,6 @@ def build_arbiter(
     telemetry: Telemetry,
     events: EventBridgeClient,
     for_routes: Ec2ClientFactory | None = None,
-    is_reconciler: bool = False,
 ) -> Arbiter:
     """Build an arbiter from existing AWS clients.
 
@@ -100,11 +97,8 @@ def build_arbiter(
         for_routes: A factory for the EC2 clients that read and change route tables. It is used
             only if the stack moves private IPs by changing routes. If None, the clients are
             created from `settings`.
-        is_reconciler: True in the reconciler function; see `EmailLimiter.has_fallback_slot`.
     """
     ec2_adapter = build_ec2(settings, ec2, for_routes)
-    email_store = EmailStore(dynamodb, settings.table_name)
-    limiter = EmailLimiter(email_store, now_ms, telemetry, has_fallback_slot=is_reconciler)
     return Arbiter(
         store=DynamoDbStore(dynamodb, settings.table_name),
         providers=ec2_adapter.providers,
@@ -112,7 +106,7 @@ def build_arbiter(
         telemetry=telemetry,
         policy=settings.policy,
         clock=now_ms,
-        notifier=AwsNotifier(events, settings, telemetry, limiter),
+        notifier=AwsNotifier(events, settings, telemetry),
     )
 
 

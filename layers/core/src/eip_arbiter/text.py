@@ -7,9 +7,8 @@ email and chat, where such text must not become a link, a mention or markup.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from datetime import UTC, datetime
-from typing import Any
 
 MANUAL_MOVE_ADVICE = (
     "If this error persists and the service is down, move the floating IP manually. "
@@ -101,19 +100,14 @@ def format_timestamp(at_ms: int) -> str:
     return timestamp.isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
-def build_command(cluster: str, request: Mapping[str, Any], options: str) -> str:
-    """Return the `eip-arbiter` command line that sends a request to the API function.
+def build_command(subject: str, action: str, options: str) -> str:
+    """Return an `eip-arbiter` command line, such as `eip-arbiter status web`.
 
     The arguments are not quoted, because valid names contain no shell metacharacters.
 
     Args:
-        cluster: The cluster's ID.
-        request: The API request: `action`, and optionally `node`, `target`, `resource` and `force`.
+        subject: The cluster's ID, or the key of a problem.
+        action: The name of the subcommand.
         options: The command-line options that select the stack and the Region.
     """
-    arguments = ["eip-arbiter", request["action"], cluster, request.get("node", "")]
-    for key, option in (("target", "--to"), ("resource", "--resource")):
-        arguments += [option, request[key]] if key in request else []
-    arguments += ["--force" if request.get("force") else "", options]
-    # An argument that does not apply is "", which `filter` removes.
-    return " ".join(filter(None, arguments))
+    return f"eip-arbiter {action} {subject} {options}".rstrip()

@@ -28,6 +28,11 @@ UNPROMOTED_ROLES = ("Unpromoted", "Slave")
 FALSE_VALUES = ("false", "no", "off", "0", "n")
 """The spellings of false that Pacemaker accepts."""
 _INFINITY = 1_000_000
+_DEFAULT_TIMEOUT = "20s"
+"""The timeout that Pacemaker applies to an operation that has none."""
+_SECONDS_PER_UNIT = {"us": 1e-6, "ms": 1e-3, "": 1, "s": 1, "m": 60, "h": 3600}
+_ISO_DATE_SECONDS = {"Y": 365 * 86_400, "M": 30 * 86_400, "W": 7 * 86_400, "D": 86_400}
+_ISO_TIME_SECONDS = {"H": 3600, "M": 60, "S": 1}
 
 
 class _Dependency(NamedTuple):
@@ -109,6 +114,38 @@ class Configuration:
                 ips = {pair.get("value", "") for pair in pairs if pair.get("name") in parameters}
                 ips_by_primitive[primitive.attrib["id"]] = ips - {""}
         return ips_by_primitive
+
+    def find_monitor_seconds(self, part: str) -> float:
+        """Return how soon a recurring monitor has a result for a serving part, or 0 if none runs.
+
+        That is the interval plus the timeout, because a monitor can hang on a broken resource.
+        A promoted instance is checked only by monitors that name its role.
+        """
+        primitive = self.cib.find(f"configuration/resources//primitive[@id='{part}']")
+        if primitive is None:
+            return 0.0
+        # A primitive's operation replaces its template's operation with the same name and role.
+        monitors = self._list_monitors(part, part) or self._list_monitors(
+            primitive.get("template", ""), part
+        )
+        pair = self.cib.find("configuration/op_defaults//nvpair[@name='timeout']")
+        default_timeout = _DEFAULT_TIMEOUT if pair is None else pair.get("value", "")
+        durations = (
+            interval + parse_duration(_get_option(op, "timeout", default_timeout))
+            for op in monitors
+            if _get_option(op, "enabled", "true").lower() not in FALSE_VALUES
+            if (interval := parse_duration(op.get("interval", "")))
+        )
+        return min(durations, default=0.0)
+
+    def _list_monitors(self, definition_id: str, part: str) -> list[ET.Element]:
+        """Return the monitors in a primitive or template for the role in which a part serves."""
+        operations = self.cib.find(f"configuration/resources//*[@id='{definition_id}']/operations")
+        if operations is not None and (reference := operations.get("id-ref")):
+            operations = self.cib.find(f"configuration/resources//operations[@id='{reference}']")
+        roles = PROMOTED_ROLES if part in self.promotable else ("Started",)
+        monitors = [] if operations is None else operations.findall("op[@name='monitor']")
+        return [each for each in monitors if each.get("role", "Started") in roles]
 
     def _add_resource(self, top_level: ET.Element) -> None:
         top_id = top_level.attrib["id"]
@@ -239,6 +276,50 @@ def find_probed(cib: ET.Element) -> set[tuple[str, str]] | None:
         for history in node.iterfind("lrm/lrm_resources/lrm_resource")
         if any(operation.get("op-status") != "-1" for operation in history)  # -1 means pending.
     }
+
+
+def find_failed_at(cib: ET.Element, part: str, node: str) -> float:
+    """Return when a part last failed on a node, in Unix seconds, or 0 if there is no record."""
+    name = re.compile(rf"last-failure-{re.escape(part)}(:[0-9]+)?#")
+    pairs = cib.iterfind(f"status/node_state[@uname='{node}']/transient_attributes//nvpair")
+    values = (pair.get("value", "") for pair in pairs if name.match(pair.get("name", "")))
+    return max(map(_parse_score, values), default=0.0)
+
+
+def find_started_at(cib: ET.Element, part: str, node: str) -> float:
+    """Return when a part's last start or promotion on a node ended, in Unix seconds, or 0."""
+    ends = (
+        _parse_score(op.get("last-rc-change", "")) + _parse_score(op.get("exec-time", "")) / 1000
+        for history in cib.iterfind(f"status/node_state[@uname='{node}']/lrm//lrm_resource")
+        if history.attrib["id"].partition(":")[0] == part
+        for op in history
+        if op.get("operation") in ("start", "promote")
+    )
+    return max(ends, default=0.0)
+
+
+def parse_duration(text: str) -> float:
+    """Convert an interval such as `30`, `2min` or `PT1M30S` to seconds. Return 0 if it is invalid.
+
+    The formats are listed under "Option Types" in "Pacemaker Explained".
+    """
+    if match := re.fullmatch(r"\s*\+?([0-9]+)(?:\.[0-9]*)?\s*(?:(us|ms|s|m|h).*)?", text.lower()):
+        return int(match[1]) * _SECONDS_PER_UNIT[match[2] or ""]
+    if not text.startswith("P"):
+        return 0.0
+    date, _, time = text.partition("T")
+    # Pacemaker also accepts hours and seconds without the separator, as in `P30S`.
+    sections = (date, {**_ISO_TIME_SECONDS, **_ISO_DATE_SECONDS}), (time, _ISO_TIME_SECONDS)
+    return sum(
+        int(number) * units.get(unit, 0)
+        for section, units in sections
+        for number, unit in re.findall(r"([0-9]+)([A-Z])", section)
+    )
+
+
+def _get_option(operation: ET.Element, name: str, default: str) -> str:
+    pair = operation.find(f"meta_attributes/nvpair[@name='{name}']")
+    return operation.get(name, default if pair is None else pair.get("value", ""))
 
 
 def _find_reachable(origins: Iterable[str], edges: Mapping[str, set[str]]) -> list[str]:

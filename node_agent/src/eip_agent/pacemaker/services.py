@@ -11,7 +11,13 @@ from eip_contract.validation import NAME_PATTERN
 
 from eip_agent.cluster import Cluster, Failure, Mode, Move, Service
 from eip_agent.pacemaker import constraints
-from eip_agent.pacemaker.cib import Configuration, find_probed, get_property
+from eip_agent.pacemaker.cib import (
+    Configuration,
+    find_failed_at,
+    find_probed,
+    find_started_at,
+    get_property,
+)
 from eip_agent.pacemaker.crm_mon import ResourceStatus, parse_nodes
 
 _STATES_WORST_FIRST = (
@@ -129,7 +135,15 @@ class ClusterView:
 
     def _list_failures(self, parts: list[str], node: str) -> tuple[Failure, ...]:
         failures = filter(None, (self.status.find_failure(part, node) for part in parts))
-        return tuple(each for each in failures if each.resource not in self._disabled)
+        return tuple(
+            each._replace(
+                failed_at=find_failed_at(self.configuration.cib, each.resource, node),
+                started_at=find_started_at(self.configuration.cib, each.resource, node),
+                monitor_seconds=self.configuration.find_monitor_seconds(each.resource),
+            )
+            for each in failures
+            if each.resource not in self._disabled
+        )
 
     def _list_moves(self, bans: Collection[constraints.Ban]) -> tuple[Move, ...]:
         """Return one move for each request. A request can ban several top-level resources."""

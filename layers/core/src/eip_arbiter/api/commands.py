@@ -58,10 +58,10 @@ def silence(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     """Suppress the alerts for a cluster or for one problem, for a limited time.
 
     A cluster's silence can be set in advance, and covers every problem except an outage. A
-    problem's silence also covers the problems that it causes. Neither affects failover.
+    problem's silence also ends when the problem does. Neither affects failover.
 
     Request fields:
-        problem: The key of the problem, such as `web/eip/down`. The problem must exist now, have
+        problem: The key of the problem, such as `web/down`. The problem must exist now, have
             been detected recently, or already be silenced. Omit it to silence the cluster.
         minutes: The duration of the silence.
         until: The end of the silence, in ISO 8601 format, as an alternative to `minutes`.
@@ -80,7 +80,8 @@ def silence(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     # The record of the last scheduled health check also holds the cluster's alerts and silences.
     last_check = deps.fleet.read_last_check(state.cluster_id)
     open_keys = [problem.key for problem in deps.checker.check_cluster(state, last_check).problems]
-    if key and key not in (*open_keys, *last_check.alerts, *last_check.silences):
+    alert_keys = [f"{state.cluster_id}/{kind}" for kind in last_check.alerts]
+    if key and key not in (*open_keys, *alert_keys, *last_check.silences):
         choices = ", ".join(open_keys) or "none"
         raise RefusedError(f"{state.cluster_id} has no problem {key}: it has {choices}")
     note = "" if key or should_end else "; DOWN alerts are still sent, and failover is not affected"

@@ -32,6 +32,7 @@ from typing import Any
 
 from eip_contract.fencing import UNCLEAN_STATES
 
+from eip_arbiter.api.move_warnings import list_power_off_warnings
 from eip_arbiter.api.requests import (
     Dependencies,
     Payload,
@@ -55,7 +56,6 @@ from eip_arbiter.decision.models import (
     fingerprint_prefix,
 )
 from eip_arbiter.health import outages, readiness
-from eip_arbiter.health.move_warnings import list_power_off_warnings
 from eip_arbiter.health.problems import describe_progress
 from eip_arbiter.ports import Ec2Error, StoreError
 from eip_arbiter.text import join_names

@@ -62,7 +62,7 @@ ACTIONS = {
 
 @dataclass(frozen=True)
 class ApiHandler:
-    """Handles direct invocations from the CLI, the dashboard and scripts.
+    """Handles direct invocations from the CLI and from scripts.
 
     Attributes:
         dependencies: The services that the actions use.
@@ -123,5 +123,5 @@ def dispatch(
         arbiter.telemetry.error("Request outcome is unknown", action=name, error=str(error))
         return {"outcome": "unknown", "message": message}
     finally:
-        # Notify last, so that the email about one IP does not delay the move of the next IP.
+        # Notify last, so that the event about one IP does not delay the move of the next IP.
         arbiter.notifier.flush()

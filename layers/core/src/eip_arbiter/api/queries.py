@@ -39,9 +39,9 @@ from eip_arbiter.arbitration.discovery import plan_sync
 from eip_arbiter.decision import decide
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import ClusterState, Node
+from eip_arbiter.health.addresses import AddressHealth
 from eip_arbiter.health.checker import ClusterHealth
 from eip_arbiter.health.models import SEVERITY_LABELS, STATE_BY_SEVERITY, CheckResult
-from eip_arbiter.health.problems import AddressHealth
 from eip_arbiter.health.readiness import (
     get_reported_resource,
     keep_confirmed_members,
@@ -104,8 +104,6 @@ def list_clusters(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     counts["not read in time"] = fleet.unread_count
     breakdown = ", ".join(f"{count} {label}" for label, count in counts.items() if count)
     totals = f"{total} cluster{'s' if total > 1 else ''}: {breakdown}."
-    for name, count in fleet.unreachable_by_zone.items():
-        totals += f" Unreachable nodes in {name}: {count}."
     worst_problem = f"{worst.message} " if worst and worst.problems else ""
     return {
         "outcome": "ok",
@@ -126,26 +124,18 @@ def get_status(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         - `nodes`: One entry for each confirmed member (see `_format_node`).
         - `fallback`: Its `state` ("ready", "none", "at_risk" or "unknown"), a `message`, and
           `last_move`, which is None or has the `node`, the `instance` and the time `at`.
-        - `timeline`: The last 24 hours as periods, oldest first. Each has a `state` from
-          `TIMELINE_STATES`, its start as `since`, and its length in 20-minute `slots`.
     """
     state = load_cluster(deps.arbiter.store, payload)
     cluster = deps.checker.check_cluster(state, deps.fleet.read_last_check(state.cluster_id))
     summary = format_summary(cluster)
     members = keep_confirmed_members(state).verified_nodes.values()
     nodes = sorted(members, key=lambda node: node.name)
-    now_ms = deps.arbiter.clock()
-    periods = cluster.build_timeline(now_ms, deps.fleet.read_last_run()).list_periods(now_ms)
     return {
         "outcome": "ok",
         **summary,
         "version": state.version,
         "nodes": [_format_node(cluster, node) for node in nodes if cluster.addresses],
         "fallback": _format_fallback(cluster),
-        "timeline": [
-            {"state": name, "since": format_timestamp(since_ms), "slots": count}
-            for name, since_ms, count in periods
-        ],
         "message": cluster.message,
     }
 
@@ -206,10 +196,10 @@ def run_doctor(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     If EC2 does not respond, the reconciler's last findings are used instead.
 
     Returns:
-        `outcome`, `message` and `checks`. The outcome is "problems" if any check failed, and "ok"
-        otherwise. Each item of `checks` has the fields `check` (a name), `ok` and `message`. The
-        response also has `cluster`, `severity` and `problems`, as in the `status` action, and
-        `warnings` about the alerts' subscriptions. Warnings do not affect the outcome.
+        `outcome`, `message`, and `cluster`, `severity` and `problems` as in the `status` action.
+        `checks` lists what else was examined, with the fields `check` (a name), `ok` and `message`.
+        The outcome is "problems" if there is a problem or a failed check, and "ok" otherwise.
+        `warnings` is about the recipients of alerts, and does not affect the outcome.
     """
     state = load_cluster(deps.arbiter.store, payload)
     result = deps.fleet.read_last_check(state.cluster_id)
@@ -228,17 +218,14 @@ def run_doctor(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     except Ec2Error as error:
         budget.error_code = error.code
     cluster = deps.checker.check_cluster(state, result)
-    # Each check is a tuple of a name, whether the check passed, and a message.
-    checks = [(item.kind, False, item.full_message) for item in cluster.problems]
-    tag_checks = list(_check_node_tags(state, result))
-    checks += tag_checks
+    checks: list[Check] = [("routes", ok, message) for message, ok in route_checks]
     if budget.error_code:
         checks.append(("ec2", False, f"Some EC2 checks did not complete: {budget.error_code}."))
-    checks += [("routes", ok, message) for message, ok in route_checks]
+    # This check ends with a command, so no other failure may follow it in `message`.
+    checks += _check_node_tags(state, result)
     checks += _list_passed_checks(cluster, state, scan, has_ec2_results=not budget.error_code)
-    # The check of the nodes' tags ends with a command, so no other message may follow it.
-    ordered = sorted(checks, key=lambda check: check in tag_checks)
-    failures = [message for _, ok, message in ordered if not ok]
+    failures = [problem.full_message for problem in cluster.problems]
+    failures += [message for _, ok, message in checks if not ok]
     return {
         "outcome": "problems" if failures else "ok",
         **{name: format_summary(cluster)[name] for name in ("cluster", "severity", "problems")},
@@ -445,7 +432,9 @@ def _check_node_tags(state: ClusterState, result: CheckResult) -> Iterator[Check
     if resource_ids := " ".join(f"{node.instance_id} {node.interface_id}" for node in nodes):
         tag = f"Key={TAG_CLUSTER},Value={state.cluster_id}"
         command = f"aws ec2 create-tags --tags {tag} --resources {resource_ids}"
-        yield "tags", False, f"A tag may be missing. You need ec2:CreateTags. Run: {command}"
+        names = join_names(node.name for node in nodes)
+        cause = f"The cluster's tag may be missing on the instance or the interface of {names}."
+        yield "tags", False, f"{cause} You need ec2:CreateTags. Run: {command}"
 
 
 def _list_passed_checks(
@@ -465,20 +454,9 @@ def _list_passed_checks(
         if holder and holder is find_node_with_ip(health.context) and health.serving == "yes":
             names = join_names(health.service_resources)
             yield "address", True, f"{holder.name} has {label} and runs {names}."
-        if health.failover == "no" or not has_ec2_results:
-            continue
-        for node in list_standby_nodes(health.context):
-            # A node that cannot take over still passes if the cluster has no problem about it,
-            # because an operator can exclude a node on purpose. The message then gives the reason.
-            exclusion = health.readiness.node_reasons.get(node.instance_id)
-            could_run = get_reported_resource(health.context, node).could_run
-            ability = (
-                f"could run the service and get {label}" if could_run else f"could get {label}"
-            )
-            status = exclusion or f"{ability}: the EC2 dry run succeeded"
-            if not any(problem.subject == node.instance_id for problem in cluster.problems):
-                yield "standby", True, f"{node.name} {status}."
-    if any(health.failover == "yes" for health in cluster.addresses):
+        if health.failover != "no" and has_ec2_results:
+            yield from _list_standby_checks(cluster, health)
+    if cluster.addresses and not cluster.problems:
         limit = "Quorum and fencing after a failure of the active node were not checked."
         yield (
             "takeover",
@@ -495,3 +473,16 @@ def _list_passed_checks(
             risk = f"A second stack could take {address.ip}."
             advice = f"To prevent that, you need ec2:CreateTags. Run: {address.stack_tag_advice}"
             yield "stack", True, f"{risk} {advice}"
+
+
+def _list_standby_checks(cluster: ClusterHealth, health: AddressHealth) -> Iterator[Check]:
+    """Yield a passed check for each standby node that is ready, or is excluded on purpose."""
+    label = history.describe_address(health.context.address)
+    for node in list_standby_nodes(health.context):
+        exclusion = health.readiness.node_reasons.get(node.instance_id)
+        if not exclusion:
+            could_run = get_reported_resource(health.context, node).could_run
+            ability = "could run the service and get" if could_run else "could get"
+            yield "standby", True, f"{node.name} {ability} {label}: the EC2 dry run succeeded."
+        elif not cluster.problems:  # Otherwise, the exclusion might be the cause of a problem.
+            yield "standby", True, f"{node.name} {exclusion}."

@@ -36,19 +36,13 @@ TEXT_FORMAT = "at most 120 printable ASCII characters"
 """The description of `TEXT_PATTERN` in error messages."""
 
 PROBLEM_KEY_PATTERN = re.compile(r"[\w./-]{1,160}\Z", re.ASCII)
-"""Matches the key of a problem: the cluster, an optional subject and the kind, joined by "/"."""
+"""Matches the key of a problem: the cluster and the kind, joined by "/"."""
 
 TOKEN_PATTERN = re.compile(r"\d{13}#[\w#*.-]{1,160}\Z", re.ASCII)
 """Matches a pagination token, which is the `position` of a history entry."""
 
 MAX_LISTED_FIELDS = 3
 """How many unknown fields an error message names. The limit keeps the message short."""
-
-WIDGET_CONTEXT_FIELD = "widgetContext"
-"""A field that CloudWatch adds when a dashboard button invokes the function. It is ignored.
-
-https://docs.aws.amazon.com/AmazonCloudWatch/latest/monitoring/add_custom_widget_dashboard_about.html
-"""
 
 MAX_ATTEMPTS = 8
 """How many times an action runs before a write conflict is returned to the caller as a refusal.
@@ -215,7 +209,7 @@ class Payload:
 
     def read_problem_key(self, name: str) -> str:
         """Return a field that contains a problem's key as `status` lists it, or "" if missing."""
-        example = "such as web/eip/down"
+        example = "such as web/down"
         return self._read_string(name, PROBLEM_KEY_PATTERN, "a problem key", example, "")
 
     def read_token(self, name: str) -> str:
@@ -249,7 +243,10 @@ class Payload:
             RefusedError: A field is unknown, missing or invalid. The message lists all errors,
                 starting with the unknown fields.
         """
-        unknown = sorted(self.event.keys() - self._allowed_fields - {WIDGET_CONTEXT_FIELD})
+        # This also refuses every call from a CloudWatch custom widget, because CloudWatch adds the
+        # field `widgetContext`. Anyone who can edit a dashboard could otherwise make a widget run
+        # an action with the viewer's permissions.
+        unknown = sorted(self.event.keys() - self._allowed_fields)
         if unknown:
             names = ", ".join(format_untrusted(name) for name in unknown[:MAX_LISTED_FIELDS])
             omitted_count = len(unknown) - MAX_LISTED_FIELDS

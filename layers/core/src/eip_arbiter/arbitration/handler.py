@@ -18,7 +18,7 @@ from eip_contract.envelope import (
     parse_instance_state,
     parse_url_request,
 )
-from eip_contract.report import NodeReport, ReportRejected
+from eip_contract.report import ReportRejected
 
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.arbitration.ratelimit import ReportLimiter
@@ -27,10 +27,6 @@ from eip_arbiter.ports import LambdaContext
 
 URL_SOURCE = "the function URL"
 """The event source that is logged for a rejected request to the function URL."""
-OUTAGE_CHECK_MS = 7_000
-"""The time that an invocation must have left for an outage check, in case a delivery times out."""
-NEW_CLAIM_MS = 15_000
-"""How long a claim is spared the outage check. A normal failover takes less time."""
 
 
 class ArbitrationHandler:
@@ -39,19 +35,15 @@ class ArbitrationHandler:
     Args:
         arbiter: The control loop that stores each event and moves the floating IPs.
         encode_state: Converts a cluster's state to the JSON body of a function URL response.
-        check_outages: Sends the cluster's DOWN alerts and their resolutions. Its second argument
-            is True if it may also retry failed deliveries.
     """
 
     def __init__(
         self,
         arbiter: Arbiter,
         encode_state: Callable[[ClusterState], dict[str, Any]],
-        check_outages: Callable[[ClusterState, bool], None] = lambda _state, _may_retry: None,
     ) -> None:
         self._arbiter = arbiter
         self._encode_state = encode_state
-        self._check_outages = check_outages
         self._limiter = ReportLimiter(arbiter.clock, arbiter.telemetry.rejected)
 
     def __call__(self, event: Any, context: LambdaContext) -> dict[str, Any] | None:
@@ -79,24 +71,11 @@ class ArbitrationHandler:
             else:
                 envelope = parse_envelope(event)
                 if not self._limiter.should_drop(envelope.report):
-                    state = arbiter.on_report(envelope.report, envelope.sent_at_ms)
-                    self._send_outage_alerts(state, context, may_retry=True)
+                    arbiter.on_report(envelope.report, envelope.sent_at_ms)
         except ReportRejected as rejection:
             # The source is untrusted input, so escape and truncate it for the log.
             self._log_rejection(rejection, ascii(source)[:120])
         return None
-
-    def _send_outage_alerts(
-        self, state: ClusterState, context: LambdaContext, *, may_retry: bool
-    ) -> None:
-        """Check for outages after all moves, and leave any failure to the next report."""
-        try:
-            if context.get_remaining_time_in_millis() >= OUTAGE_CHECK_MS:
-                self._check_outages(state, may_retry)
-        except Exception as error:  # noqa: BLE001 - the report itself was handled successfully
-            self._arbiter.telemetry.error(
-                "Outage check failed; will retry", cluster=state.cluster_id, error=repr(error)
-            )
 
     def _respond(
         self, arbiter: Arbiter, request: dict[str, Any], context: LambdaContext
@@ -116,10 +95,6 @@ class ArbitrationHandler:
                 )
                 return build_error_response(rate_limited)
             state = arbiter.on_report(envelope.report, envelope.sent_at_ms)
-            # A node that has lost its peer sends all reports this way, so they must trigger alerts.
-            # The node waits for the response, so it is spared the retries of a failing channel.
-            if not _has_new_claim(envelope.report):
-                self._send_outage_alerts(state, context, may_retry=False)
             return _build_response(200, self._encode_state(state))
         except ReportRejected as rejection:
             self._log_rejection(rejection, URL_SOURCE)
@@ -134,12 +109,6 @@ class ArbitrationHandler:
         """Log a rejected event, unless too many events from its source have been rejected."""
         if self._limiter.should_log_rejection(source):
             self._arbiter.telemetry.rejected(rejection.reason, str(rejection), event_source=source)
-
-
-def _has_new_claim(report: NodeReport) -> bool:
-    """Return True if the node has just begun to wait for an IP, which a delay would prolong."""
-    awaited = (status for name, status in report.resources.items() if name in report.pending_claims)
-    return any(status.for_ms < NEW_CLAIM_MS for status in awaited)
 
 
 def build_error_response(rejection: ReportRejected) -> dict[str, Any]:

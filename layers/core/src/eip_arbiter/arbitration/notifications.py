@@ -1,8 +1,9 @@
 """The notifications that the arbiter publishes via EventBridge and sends to operators by email.
 
 A notification says that a floating IP has moved, or that a problem has opened or been resolved.
-Notifications are queued and sent after the moves, so that a slow or failed notification can never
-delay a move. `events/notifications/` has a sample of each type, and `events/` has the schemas.
+Events are queued and sent after the moves, so that a slow or failed notification can never delay a
+move. Only the reconciler sends emails. `events/notifications/` has a sample of each type of event,
+and `events/` has the schemas.
 """
 
 from __future__ import annotations
@@ -13,7 +14,6 @@ from typing import Any, Protocol
 from eip_arbiter.decision.liveness import release_reason
 from eip_arbiter.decision.models import (
     DRIFT_RULE,
-    FALLBACK_RULE,
     Address,
     ClusterState,
     HistoryFacts,
@@ -26,27 +26,16 @@ SOURCE = "eip-arbiter"
 The nodes' IAM policy does not allow this source, so a node cannot forge a notification.
 """
 
-SCHEMA_VERSION = 3
+SCHEMA_VERSION = 4
 """The version of the format of a notification's `detail`."""
 
 # The values of the EventBridge `detail-type`. The reconciler function sends a heartbeat once a
 # minute, so that an external monitor can detect when the heartbeats stop.
 ADDRESS_MOVED, HEARTBEAT = "Address Moved", "Heartbeat"
 PROBLEM_OPENED, PROBLEM_RESOLVED = "Problem Opened", "Problem Resolved"
-PROBLEM_PROGRESS = "Problem Progress"
-"""The type of a notification that is only written to the cluster's history, and is never sent."""
 
-EVENT, EMAIL = CHANNELS = ("event", "email")
-"""The delivery channels, which are EventBridge and SNS. Each works without the other."""
-
-EMAILED_FAILOVER_COUNTS = (3, 10, 100, 1_000, 10_000)
-"""From the third consecutive failover on, only the failovers with these numbers are emailed.
-
-The others are marked `quiet` and go only to EventBridge, so that operators are not flooded.
-
-Only automatic failovers count. The count restarts after an hour without a failover, and after any
-other move, such as an operator's switchover or a drift repair.
-"""
+_FLAPPING_FAILOVERS = 3
+"""How many automatic failovers, each within an hour of the last, are worth pointing out."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,23 +45,10 @@ class Notification:
     Attributes:
         detail_type: The event's `detail-type`, such as `ADDRESS_MOVED`.
         detail: The event's `detail`, which must be serializable as JSON.
-        is_urgent: Whether the email has priority over other emails under the rate limit.
     """
 
     detail_type: str
     detail: dict[str, Any]
-    is_urgent: bool = False
-
-    @property
-    def channels(self) -> tuple[str, ...]:
-        """Return the channels to deliver to. A notification marked `quiet` is not emailed."""
-        if self.detail_type == PROBLEM_PROGRESS:
-            return ()
-        return (EVENT,) if self.detail.get("quiet") else CHANNELS
-
-
-class EmailPostponedError(Exception):
-    """An email must wait, because SNS suspends a subscription that gets too many emails."""
 
 
 class Notifier(Protocol):
@@ -84,12 +60,8 @@ class Notifier(Protocol):
     def flush(self) -> bool:
         """Send the queued notifications. Log the failure and return False if any were lost."""
 
-    def send(self, notification: Notification, channel: str, /) -> bool:
-        """Send a notification via one of `CHANNELS` now, and return True if AWS accepted it.
-
-        Raises:
-            EmailPostponedError: The email was not sent because of the rate limit.
-        """
+    def send(self, notification: Notification, /) -> bool:
+        """Send a notification now, and return True if EventBridge accepted it."""
 
 
 def build_move_notification(
@@ -118,10 +90,6 @@ def build_move_notification(
         reason = f"{previous_node.name} {cause} (move delayed)" if cause else ""
     reason = reason or "an earlier move was delayed and has now completed"
     confirmed_at_ms = state.addresses[address.resource].changed_at_ms
-    # See `EMAILED_FAILOVER_COUNTS` for when this count restarts.
-    failover_count = address.consecutive_failovers
-    is_flapping = failover_count >= EMAILED_FAILOVER_COUNTS[0]
-    flapping_note = f" It has moved {failover_count} times in a row." if is_flapping else ""
     detail = {
         "cluster_id": state.cluster_id,
         "resource": address.resource,
@@ -134,11 +102,17 @@ def build_move_notification(
         "at_ms": confirmed_at_ms,
         "duration_ms": confirmed_at_ms - address.changed_at_ms,
         "message": f"{state.cluster_id}: {address.ip} moved {direction} {holder.name}.",
-        "details": f"Reason: {reason}.{flapping_note}",
+        "details": describe_move(address, reason),
         "runbook": "address-moved",
     }
-    is_quiet = is_flapping and failover_count not in EMAILED_FAILOVER_COUNTS
-    return Notification(ADDRESS_MOVED, detail | ({"quiet": True} if is_quiet else {}))
+    return Notification(ADDRESS_MOVED, detail)
+
+
+def describe_move(address: Address, reason: str) -> str:
+    """Return the details of a notification about a move, including whether the IP keeps moving."""
+    count = address.consecutive_failovers
+    note = f" It has moved {count} times in a row." if count >= _FLAPPING_FAILOVERS else ""
+    return f"Reason: {reason}.{note}"
 
 
 def build_fallback_notification(
@@ -154,9 +128,6 @@ def build_fallback_notification(
     adopted = state.addresses[before.resource]
     moved = build_move_notification(state, adopted, before.interface_id, facts.reason)
     detail = moved.detail | {"fallback_moved_at_ms": facts.fallback_moved_at_ms}
-    # Otherwise the active node could cause an email with every report, by inventing moves.
-    if before.rule == FALLBACK_RULE and before.association_id == adopted.association_id:
-        detail["quiet"] = True
     return replace(moved, detail=detail)
 
 

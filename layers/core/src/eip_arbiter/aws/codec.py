@@ -55,8 +55,6 @@ NODE_MAPS = (key.NODES, key.REPORTS, CHALLENGES, INSTANCE_EVENTS)
 OUTBOX = "x"
 """The key of the outbox, which maps a version (as a string) to the history entry written with that
 version. The attribute does not exist until the first entry is written."""
-HAS_OUTAGE = "ou"
-"""The key of `ClusterState.has_outage`, which is written without incrementing the version."""
 GAPS = "g"
 """The key of `ClusterState.gap_ended_at_ms`, which is written together with a report."""
 RESUMED_AT = "ra"
@@ -170,7 +168,6 @@ _SERVICE = Codec(
     active_on=Key("a", lambda raw: tuple(raw.split()), " ".join),
     resources=Key("r", lambda raw: tuple(raw.split()), " ".join),
     interrupted_for_ms="f",
-    is_recovering="b",
     is_disabled="d",
 )
 _RESOURCE = Codec(
@@ -298,7 +295,6 @@ def decode_state(cluster_id: str, item: Mapping[str, Any], region: str = "") -> 
         addresses={name: _ADDRESS.decode(raw, resource=name) for name, raw in addresses.items()},
         outbox=tuple(sorted(outbox, key=lambda entry: entry.version)),
         tombstones=dict(tombstones),
-        has_outage=HAS_OUTAGE in item,
         gap_ended_at_ms=item.get(GAPS, {}),
         resumed_at_ms=item.get(RESUMED_AT, 0),
     )

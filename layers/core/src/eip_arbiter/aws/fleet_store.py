@@ -8,9 +8,8 @@ following items of the same table (partition key / sort key):
 
 - `cluster#<id>` / `watch`: The *check item*. It holds the result of the cluster's last check as a
   JSON document, and the cluster's silences. A *silence* suppresses alerts for a limited time.
-  The `email_limiter` module adds the postponed emails about moves.
 - `watch` / `clusters`, `clusters-1`, ...: The IDs of all clusters, split into pages.
-- `watch` / `ran`: The time of the reconciler's last run.
+- `watch` / `ran`: The time of the reconciler's last run, and until when it excludes other runs.
 """
 
 from __future__ import annotations
@@ -18,24 +17,21 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
 from typing import Any, TypeVar
 
 from eip_contract import state as key
 from eip_contract.report import SchemaVersionError
 from eip_contract.validation import PARSE_ERRORS
 
-from eip_arbiter.aws.codec import HAS_OUTAGE, Changes, Codec, Key, decode_state, strip_rule_prefix
+from eip_arbiter.aws.codec import Changes, Codec, Key, decode_state, strip_rule_prefix
 from eip_arbiter.aws.dynamodb import Expression, Table, decode_item, translate_errors
-from eip_arbiter.aws.email_limiter import MOVE_EMAIL_PREFIX
 from eip_arbiter.decision.models import HistoryEntry, HistoryFacts
 from eip_arbiter.health.checker import ClusterRecord
 from eip_arbiter.health.models import (
     AlertState,
+    Assignment,
     CheckResult,
     Ec2Findings,
-    Problem,
-    Timeline,
 )
 from eip_arbiter.ports import StoreError
 
@@ -58,7 +54,6 @@ T = TypeVar("T")
 # The JSON document that stores a check's result.
 #
 # The keys are listed explicitly so that renaming a Python field does not change the stored format.
-# `eip-agent doctor` on the nodes also reads the keys that are marked `always`.
 
 
 def _build_map_key(stored_key: str, codec: Codec[T]) -> Key:
@@ -73,36 +68,14 @@ def _build_map_key(stored_key: str, codec: Codec[T]) -> Key:
     return Key(stored_key, decode, encode)
 
 
-_PROBLEM = Codec(
-    Problem,
-    cluster="cluster",
-    subject="subject",
-    kind="kind",
-    severity=Key("severity", always=True),
-    message=Key("message", always=True),
-    details=Key("details", always=True),
-    remediation="remediation",
-    command=Key("command", always=True),
-    since_ms="since_ms",
-    grace_ms="grace_ms",
-    cause=Key("cause", always=True),
-    silenced_until_ms="silenced_until_ms",
-    is_unconfirmed="is_unconfirmed",
-    zone="zone",
-    is_repair="is_repair",
-    wait_stage="wait_stage",
-)
 _ALERT_STATE = Codec(
     AlertState,
-    problem=Key("problem", _PROBLEM.decode, _PROBLEM.encode, always=True),
-    count="count",
-    notified_severity="notified_severity",
-    notified_zone="notified_zone",
-    awaits_repair="awaits_repair",
-    reported_stages="reported_stages",
-    notified_at_ms="notified_at_ms",
-    cleared_at_ms=Key("cleared_at_ms", always=True),
+    since_ms="since_ms",
+    severity="severity",
+    subjects="subjects",
+    is_unconfirmed="is_unconfirmed",
 )
+_ASSIGNMENT = Codec(Assignment, term="term", node_name="node_name")
 _EC2_FINDINGS = Codec(
     Ec2Findings,
     at_ms="at_ms",
@@ -111,17 +84,16 @@ _EC2_FINDINGS = Codec(
     describe_error="describe_error",
     dry_run_errors="dry_run_errors",
 )
-_TIMELINE = Codec(Timeline, slots="slots", state="state", at_ms="at_ms")
 _CHECK_RESULT = Codec(
     CheckResult,
-    timeline=Key("timeline", _TIMELINE.decode, _TIMELINE.encode),
     ec2=_build_map_key("ec2", _EC2_FINDINGS),
     tag_errors="tag_errors",
     alerts=_build_map_key("alerts", _ALERT_STATE),
-    unsent="unsent",
-    zone_emails="zone_emails",
-    sending_until_ms="sending_until_ms",
+    assignments=_build_map_key("assignments", _ASSIGNMENT),
+    unsent_events=Key("unsent_events", tuple, list),
+    unsent_emails=Key("unsent_emails", tuple, list),
 )
+_RUN_KEY = {"pk": "watch", "sk": "ran"}
 
 
 def encode_check_result(result: CheckResult) -> str:
@@ -178,25 +150,10 @@ class DynamoDbFleetStore(Table):
         item = self._get_item(key.cluster_partition_key(cluster_id), key.CHECK_SORT_KEY)
         return _decode_check_item(item)
 
-    def save_check(self, cluster_id: str, result: CheckResult) -> bool:
-        """Store the result of a cluster's check, leaving the silences unchanged.
-
-        Returns:
-            False if nothing was stored, because `result.revision` is no longer the stored revision.
-        """
-        document, path = encode_check_result(result), ("revision",)
-        return self._update_item(
-            cluster_id,
-            {(key.FINDINGS,): document, path: result.revision + 1},
-            [Expression("attribute_not_exists({0}) OR {0} = {1}", path, result.revision)],
-            is_own_write=lambda item: item.get(key.FINDINGS) == document,
-            sort_key=key.CHECK_SORT_KEY,
-        ).is_applied
-
-    def save_outage_flag(self, cluster_id: str, *, has_outage: bool) -> None:
-        """Store `ClusterState.has_outage`. The version is kept, so that no move's commit fails."""
-        exists = Expression("attribute_exists(pk)")
-        self._update_item(cluster_id, {(HAS_OUTAGE,): has_outage or None}, [exists])
+    def save_check(self, cluster_id: str, result: CheckResult) -> None:
+        """Store the result of a cluster's check, leaving the silences unchanged."""
+        changes: Changes = {(key.FINDINGS,): encode_check_result(result)}
+        self._update_item(cluster_id, changes, sort_key=key.CHECK_SORT_KEY)
 
     def save_silences(self, cluster_id: str, until_ms: Mapping[str, int]) -> None:
         """Set or remove some of a cluster's silences.
@@ -207,16 +164,18 @@ class DynamoDbFleetStore(Table):
         changes: Changes = {(SILENCE_PREFIX + name,): end or None for name, end in until_ms.items()}
         self._update_item(cluster_id, changes, sort_key=key.CHECK_SORT_KEY)
 
-    def remove_move_email(self, cluster_id: str, email_id: str) -> None:
-        """Remove an entry of `CheckResult.move_emails`."""
-        self._update_item(cluster_id, {(email_id,): None}, sort_key=key.CHECK_SORT_KEY)
+    def begin_run(self, at_ms: int, until_ms: int) -> bool:
+        """Record the start of a run and return True, unless another run is still in progress."""
+        return self._update_by_key(
+            _RUN_KEY,
+            {("at",): at_ms, ("until",): until_ms},
+            [Expression("attribute_not_exists({0}) OR {0} <= {1}", ("until",), at_ms)],
+            is_own_write=lambda item: item.get("at") == at_ms,
+        ).is_applied
 
-    def record_run(self, at_ms: int) -> int:
-        """Store the time of this reconciler run, and return the time of the previous run.
-
-        Return 0 if this is the first run.
-        """
-        return int(self._put_item({"pk": "watch", "sk": "ran", "at": at_ms}).get("at", 0))
+    def end_run(self, at_ms: int) -> None:
+        """Allow the next run to begin, unless a later run has begun already."""
+        self._update_by_key(_RUN_KEY, {("until",): None}, [Expression("{} = {}", ("at",), at_ms)])
 
     def read_last_run(self) -> int:
         """Return the time of the reconciler's last run, or 0 if it has never run."""
@@ -315,9 +274,7 @@ def _decode_check_item(item: Mapping[str, Any]) -> CheckResult:
     """Build a check's result from a cluster's check item. An empty item gives an empty result."""
     names = [name for name in item if name.startswith(SILENCE_PREFIX)]
     silences = {name.removeprefix(SILENCE_PREFIX): item[name] for name in names}
-    result = decode_check_result(item.get(key.FINDINGS, "{}"), silences)
-    moves = {name: json.loads(item[name]) for name in item if name.startswith(MOVE_EMAIL_PREFIX)}
-    return replace(result, move_emails=moves, revision=item.get("revision", 0))
+    return decode_check_result(item.get(key.FINDINGS, "{}"), silences)
 
 
 def _decode_history(cluster_id: str, item: Mapping[str, Any]) -> HistoryEntry:

@@ -37,17 +37,23 @@ def check_subscriptions(sns: Any, settings: Settings) -> list[dict[str, str]]:
         (active if is_active else expected).add((each["Protocol"], each["Endpoint"]))
     if settings.notify_email:
         expected.add(("email", settings.notify_email))
+    if not (active or expected):
+        message = "The alert topic has no subscription, so no one receives its alerts and alarms."
+        return [warn("no_subscription", f"{message} {_advise_subscribing('YOUR_EMAIL', settings)}")]
     warnings = []
     for protocol, endpoint in sorted(expected - active):
         cause = "receives no alerts, because its subscription is unconfirmed, suspended or deleted"
-        options = f"--topic-arn {settings.topic_arn} --region {settings.region}"
         if protocol in ("email", "email-json"):
-            message = (
-                f"{endpoint} {cause}. Request a confirmation email, and open its link. You need "
-                f"sns:Subscribe. Run: aws sns subscribe {options} --protocol {protocol} "
-                f"--notification-endpoint={shlex.quote(endpoint)}"
-            )
+            message = f"{endpoint} {cause}. {_advise_subscribing(endpoint, settings, protocol)}"
         else:  # The URL of a paging service contains its key, so it is not shown.
             message = f"An {protocol} endpoint {cause}. Subscribe it to {settings.topic_arn} again."
         warnings.append(warn("subscription_inactive", message))
     return warnings
+
+
+def _advise_subscribing(address: str, settings: Settings, protocol: str = "email") -> str:
+    return (
+        "Request a confirmation email, and open its link. You need sns:Subscribe. "
+        f"Run: aws sns subscribe --topic-arn {settings.topic_arn} --region {settings.region} "
+        f"--protocol {protocol} --notification-endpoint={shlex.quote(address)}"
+    )

@@ -24,7 +24,7 @@ ALARM_METRICS = frozenset({"EventsLost"})
 """The event counts that an alarm monitors. They are emitted for the stack as well."""
 
 EXPECTED_REJECTION_REASONS = frozenset({"duplicate"})
-"""The reasons for rejecting a node's report that must not trigger an alarm. Duplicates are normal,
+"""The reasons for rejecting a node's report that are not logged as warnings. Duplicates are normal,
 because nodes send urgent reports via both EventBridge and the function URL."""
 
 CALLER_STACK_LEVEL = 3
@@ -80,15 +80,13 @@ class PowertoolsTelemetry:
         """Log that a node's report was rejected, and count the rejection.
 
         Rejections are counted by reason instead of by cluster, because the cluster name in a
-        rejected report might be forged. Unexpected rejections also count toward the stack's alarm.
+        rejected report might be forged.
         """
         is_expected = reason in EXPECTED_REJECTION_REASONS
         log = self.logger.info if is_expected else self.logger.warning
         fields = {"reason": reason, "details": details, **fields}
         log("Report rejected", stacklevel=CALLER_STACK_LEVEL, **fields)
         self._emit_metrics({"RejectedReports": 1}, "Reason", reason)
-        if not is_expected:
-            self._emit_metrics({"RejectedReports": 1}, "Stack", self._stack)
 
     def _emit_metrics(self, values: Mapping[str, float], dimension: str, label: str) -> None:
         """Write one log entry that contains these metrics, with `dimension` set to `label`.

@@ -30,7 +30,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 
 from eip_contract.fencing import DOWN, UNCLEAN_STATES
-from eip_contract.service import DISABLED, RUNNING
+from eip_contract.service import DISABLED, RESTARTED, RUNNING
 
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.models import (
@@ -394,7 +394,7 @@ class RuleContext:
         resource = self.address.resource
         service = liveness.get_service(node, resource)
         state = service.get_instance(node.name, resource).state if service else None
-        return state in (RUNNING, DISABLED)
+        return state in (RUNNING, RESTARTED, DISABLED)
 
     def has_sole_quorum(self, claimant: Node) -> bool:
         """Return True if the claimant's partition has quorum and the holder's does not.

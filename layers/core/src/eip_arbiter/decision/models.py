@@ -660,8 +660,6 @@ class ClusterState:
         outbox: Committed history entries that might not be in the history yet, oldest first.
         tombstones: The last reports of removed nodes, by instance ID, oldest first.
         membership: The instances that are known to belong to the cluster.
-        has_outage: Whether the alert states include an unresolved outage. No decision reads this
-            flag. It lets a report trigger the resolution without a read in the steady state.
         gap_ended_at_ms: By resource name, when the holder's time to report began again after a gap
             in a challenger's reports. See `liveness.record_gap`.
         resumed_at_ms: When reports last resumed after none had arrived from the whole cluster, as
@@ -676,7 +674,6 @@ class ClusterState:
     outbox: tuple[HistoryEntry, ...] = ()
     tombstones: Mapping[str, Tombstone] = field(default_factory=dict)
     membership: Membership = field(default_factory=Membership)
-    has_outage: bool = False
     gap_ended_at_ms: Mapping[str, int] = field(default_factory=dict)
     resumed_at_ms: int = 0
 

@@ -585,8 +585,11 @@ def _find_failure_reason(
     if any(context.now_ms - address.changed_at_ms < ASSOCIATION_DELAY_MS for address in granted):
         return None
     # An agent reports progress as soon as it has read the request. So a report without progress
-    # shows that the request was still unread when the report was sent.
-    unread_for_ms = report.sent_at_ms - request.issued_at_ms if report and not progress else 0
+    # shows that the request was still unread when the report was sent. An agent that has just
+    # restarted must read the request again; its incarnation is its start time in seconds.
+    unread_for_ms = 0
+    if report and not progress:
+        unread_for_ms = report.sent_at_ms - max(request.issued_at_ms, report.incarnation * 1_000)
     if unread_for_ms >= REQUEST_READ_TIMEOUT_MS:
         return "has not read the request; `eip-agent doctor` on that node shows the cause"
     return target_refusal_reason(context, target, force=request.force)

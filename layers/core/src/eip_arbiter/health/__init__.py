@@ -3,4 +3,11 @@
 Alerts, the API and the dashboard all present that list, so that they agree with each other. This
 package never makes a failover decision and never moves a floating IP. It performs no I/O except
 through the reader that a caller passes in.
+
+- `problems` is the table of problems. Start reading there.
+- `addresses` summarizes one floating IP, from the evidence that the next three modules collect.
+- `serving` determines where the service runs, and `outages` whether that means that it is down.
+- `readiness` determines whether a standby node could take over.
+- `fallback` determines whether the nodes could move the IP without the arbiter.
+- `checker` applies the table to one cluster or to all clusters.
 """

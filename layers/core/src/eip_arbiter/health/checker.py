@@ -15,19 +15,10 @@ from eip_contract.service import RUNNING
 
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import HOUR_MS, ClusterState, HistoryEntry, Node, Policy
+from eip_arbiter.health.addresses import AddressHealth
 from eip_arbiter.health.fallback import FallbackStatus, check_fallback
-from eip_arbiter.health.models import (
-    CRITICAL,
-    MAX_RUN_GAP_MS,
-    SEVERITIES,
-    STATE_BY_SEVERITY,
-    WARNING,
-    CheckResult,
-    Ec2Findings,
-    Problem,
-    Timeline,
-)
-from eip_arbiter.health.problems import AddressHealth, find_problems, get_outage_key
+from eip_arbiter.health.models import DOWN, SEVERITIES, WARNING, CheckResult, Ec2Findings, Problem
+from eip_arbiter.health.problems import Evidence, find_problems
 from eip_arbiter.health.readiness import keep_confirmed_members
 from eip_arbiter.health.serving import find_node_with_ip, observe_service
 from eip_arbiter.text import build_command, format_time, join_names, sanitize
@@ -45,7 +36,7 @@ class ClusterHealth:
         problems: The cluster's problems, most important first.
         addresses: The health of each floating IP that is still in use.
         state: The cluster's state, or None if the state could not be read.
-        timeline: The timeline as of the last stored check. See `build_timeline`.
+        implied_problems: The problems whose facts all appear in `problems` already.
         silenced_until_ms: When the silence of the whole cluster ends, or 0 if there is none.
     """
 
@@ -53,30 +44,17 @@ class ClusterHealth:
     problems: tuple[Problem, ...]
     addresses: Sequence[AddressHealth] = ()
     state: ClusterState | None = None
-    timeline: Timeline = Timeline()  # noqa: RUF009 - Timeline is immutable
+    implied_problems: tuple[Problem, ...] = ()
     silenced_until_ms: int = 0
 
-    def build_timeline(self, now_ms: int, last_run_ms: int) -> Timeline:
-        """Return the stored timeline, extended with the latest move and the current state.
-
-        If the reconciler has missed runs since `last_run_ms`, that period has no data.
-        """
-        timeline = self.timeline
-        if now_ms - last_run_ms > MAX_RUN_GAP_MS:
-            timeline = timeline.record("no_data", last_run_ms)
-        # Most failovers finish between two checks, so the move is the only trace of their outage.
-        moved_ms = max((ip.context.address.granted_at_ms for ip in self.addresses), default=0)
-        if 0 < self.timeline.at_ms < moved_ms:
-            timeline = timeline.record("moved", moved_ms).record(timeline.state, moved_ms)
-        # An outage is backdated to its start, which can be well before the check that finds it.
-        starts = (problem.since_ms for problem in self.problems if problem.kind == "down")
-        state = STATE_BY_SEVERITY[self.severity] if self.addresses else "no_data"
-        return timeline.record(state, min(starts, default=now_ms))
+    @property
+    def outage(self) -> Problem | None:
+        """Return the problem that makes the cluster DOWN, or None."""
+        return next((problem for problem in self.problems if problem.kind == DOWN), None)
 
     def get_outage_start(self, health: AddressHealth) -> int | None:
         """Return when the outage of one of the cluster's IPs began, or None if it is not down."""
-        key = get_outage_key(health.context)
-        return next((problem.since_ms for problem in self.problems if problem.key == key), None)
+        return self.outage.since_ms if self.outage and health.outage else None
 
     def describe_role(self, node: Node) -> str:
         """Return a node's role, such as "standby", or its roles if they differ between the IPs."""
@@ -109,8 +87,8 @@ class ClusterHealth:
 
     @property
     def is_unconfirmed(self) -> bool:
-        """Return True if the cluster is DOWN, but none of its outages is confirmed."""
-        return {p.is_unconfirmed for p in self.problems if p.severity == CRITICAL} == {True}
+        """Return True if the cluster is DOWN, but no report proves that."""
+        return self.outage is not None and self.outage.is_unconfirmed
 
     @property
     def severity(self) -> str | None:
@@ -153,14 +131,10 @@ class ClusterHealth:
     def sort_key(self) -> tuple[bool, int, str]:
         """Return a key that sorts the clusters with the worst problems first.
 
-        Problems that are silenced or caused by another problem do not count toward the severity. As
-        a result, planned work sorts after unexpected problems.
+        Silenced problems do not count toward the severity, so they sort after unexpected problems.
         """
-        severity_ranks = (
-            SEVERITIES.index(problem.severity)
-            for problem in self.problems
-            if not (problem.cause or problem.silenced_until_ms)
-        )
+        active = (problem for problem in self.problems if not problem.silenced_until_ms)
+        severity_ranks = (SEVERITIES.index(problem.severity) for problem in active)
         # The order is: clusters with problems first, then by worst severity, then by cluster ID.
         # The default rank, for a cluster in which no problem counts, sorts after every severity.
         return not self.problems, min(severity_ranks, default=len(SEVERITIES)), self.cluster_id
@@ -177,12 +151,6 @@ class FleetHealth:
 
     clusters: tuple[ClusterHealth, ...]
     unread_count: int = 0
-
-    @property
-    def unreachable_by_zone(self) -> dict[str, int]:
-        """Return the number of unreachable nodes in each zone that has any, sorted by zone."""
-        problems = (problem for cluster in self.clusters for problem in cluster.problems)
-        return Counter(sorted(item.zone for item in problems if item.zone and item.kind == "node"))
 
     @property
     def counts(self) -> dict[str | None, int]:
@@ -288,10 +256,10 @@ class HealthChecker:
                 return self.check_cluster(record.state, record.last_check)
         except Exception as error:  # noqa: BLE001 - a corrupt cluster must not hide the others
             reason = f"{type(error).__name__}: {error}"
-        message = f"The state of {cluster_id} cannot be read."
+        message = f"{cluster_id} is at risk: its state cannot be read."
         details = f"Reason: {sanitize(reason)}."
-        command = build_command(cluster_id, {"action": "doctor"}, self.cli_options)
-        problem = Problem(cluster_id, "", "unreadable", WARNING, message, details, command=command)
+        command = build_command(cluster_id, "doctor", self.cli_options)
+        problem = Problem(cluster_id, "unknown", WARNING, message, details, command)
         return ClusterHealth(cluster_id, (problem,))
 
     def check_cluster(self, state: ClusterState, last_check: CheckResult) -> ClusterHealth:
@@ -300,32 +268,21 @@ class HealthChecker:
         addresses = []
         for resource, address in sorted(state.addresses.items()):
             context = RuleContext(confirmed, address, self.policy, now_ms)
-            had_outage = get_outage_key(context) in last_check.outage_keys
+            had_outage = resource in last_check.down_resources
             health = AddressHealth(context, last_check.ec2.get(resource, Ec2Findings()), had_outage)
             if not _is_retired(health):
                 addresses.append(health)
-        problems = find_problems(state, addresses, last_check, now_ms, self.cli_options)
+        evidence = Evidence(state, addresses, last_check, now_ms)
+        problems = list(find_problems(evidence, self.cli_options))
         until_ms = last_check.silences.get(state.cluster_id, 0)
-        silenced_until_ms = until_ms if until_ms > now_ms else 0
         return ClusterHealth(
-            state.cluster_id, problems, addresses, state, last_check.timeline, silenced_until_ms
+            cluster_id=state.cluster_id,
+            problems=tuple(problem for problem in problems if problem.details),
+            addresses=addresses,
+            state=state,
+            implied_problems=tuple(problem for problem in problems if not problem.details),
+            silenced_until_ms=until_ms if until_ms > now_ms else 0,
         )
-
-    def has_lasting_outage(self, state: ClusterState, min_age_ms: int) -> bool:
-        """Return True if the reports show a confirmed outage of this age or of an unknown age.
-
-        This check is cheap enough to follow every report. It skips an IP whose resource no node
-        reports, because that IP might have been taken out of use.
-        """
-        state = keep_confirmed_members(state)
-        reports = [node.report for node in state.verified_nodes.values() if node.report]
-        for name in state.addresses.keys() & {name for each in reports for name in each.resources}:
-            context = RuleContext(state, state.addresses[name], self.policy, self.clock())
-            outage = AddressHealth(context, Ec2Findings()).outage
-            age_ms = context.now_ms - max(outage.since_ms if outage else 0, state.resumed_at_ms)
-            if outage and outage.is_confirmed and age_ms >= min_age_ms:
-                return True
-        return False
 
 
 def _is_retired(health: AddressHealth) -> bool:

@@ -7,19 +7,19 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from eip_contract.service import INTERRUPTED_STATES, UNKNOWN
+from eip_contract.service import CRASHING, INTERRUPTED_STATES, UNKNOWN
 
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import Node
 from eip_arbiter.health.models import Ec2Findings
 from eip_arbiter.health.readiness import (
+    get_current_failure,
     get_reported_resource,
     is_resource_unknown,
     is_split_from_holder,
     keep_confirmed_members,
-    list_reachable_reports,
-    not_ready_reason,
+    list_witness_reports,
     unreachable_reason,
 )
 from eip_arbiter.health.serving import (
@@ -78,7 +78,7 @@ def find_outage(context: RuleContext, findings: Ec2Findings) -> Outage | None:
         return _find_service_outage(context, ungranted)
     if node is None:
         return _find_unassigned_outage(context)
-    outage = _find_node_outage(context, node) or find_address_outage(context, findings)
+    outage = _find_node_outage(context, node) or _find_address_outage(context, findings)
     return outage or _find_service_outage(context, node)
 
 
@@ -90,7 +90,9 @@ def _find_unassigned_outage(context: RuleContext) -> Outage | None:
     """
     address = context.address
     if not address.interface_id:
-        return Outage(f"{address.ip} is not assigned to any node", address.changed_at_ms)
+        # An IP that has never been assigned has had no clients, so it gets the full grace period.
+        since_ms = address.changed_at_ms or context.now_ms
+        return Outage(f"{address.ip} is not assigned to any node", since_ms)
     is_waiting = liveness.in_use_reason(context.state, address, context.now_ms)
     if not context.claimants or (is_waiting and not address.is_foreign):
         return None
@@ -109,10 +111,12 @@ def _find_node_outage(context: RuleContext, node: Node) -> Outage | None:
     # shows as shutting down or off has a confirmed outage.
     if reason is None or liveness.shutdown_state(node):
         return Outage(f"{node.name} {reason}", since_ms) if reason else None
-    reports = list_reachable_reports(context)
-    peer_reports = [
-        report for report in reports if report.pacemaker_state not in ("offline", "unknown")
-    ]
+    peer_reports = list_witness_reports(context)
+    if not peer_reports:
+        # A peer might have seen the service run until that peer stopped reporting too.
+        silent = (n for n in context.state.verified_nodes.values() if not context.is_fresh(n))
+        last_seen_ms = max((each.report.sent_at_ms for each in silent if each.report), default=0)
+        return Outage(f"{node.name} {reason}", max(since_ms, last_seen_ms), is_confirmed=False)
     # If a peer still sees the node in Corosync, the node is alive and only its reports are missing.
     # That is not an outage.
     if any(node.name in peer.members and node.name not in peer.suspects for peer in peer_reports):
@@ -137,10 +141,10 @@ def _find_node_outage(context: RuleContext, node: Node) -> Outage | None:
     if node.report and witnesses:
         lost_at_ms = min(peer.sent_at_ms - peer.suspects[node.name] for peer in witnesses)
         since_ms = max(since_ms, min(lost_at_ms, since_ms + node.report.next_report_within_ms))
-    return Outage(f"{node.name} {reason}", since_ms, is_confirmed=bool(peer_reports))
+    return Outage(f"{node.name} {reason}", since_ms)
 
 
-def find_address_outage(context: RuleContext, findings: Ec2Findings) -> Outage | None:
+def _find_address_outage(context: RuleContext, findings: Ec2Findings) -> Outage | None:
     """Return an outage if the IP is not on the node that should serve it, or else None."""
     address = context.address
     ip, holder_name = address.ip, context.node_name(address.holder)
@@ -156,7 +160,7 @@ def find_address_outage(context: RuleContext, findings: Ec2Findings) -> Outage |
         # if traffic already goes to the target. Traffic can go there if an earlier EC2 call timed
         # out but succeeded, or if the call changed only some of the routes.
         has_moved = context.location is context.holder or is_misplaced
-        reason = f"traffic for {ip} goes to {holder_name}, which is not running {address.resource}"
+        reason = f"Traffic for {ip} goes to {holder_name}, which is not running {address.resource}"
         return Outage(reason, 0) if has_moved else None
     # A report from before the move might show the IP from the node's previous time as the holder.
     has_arrived = (
@@ -208,20 +212,19 @@ def _find_service_outage(context: RuleContext, node: Node) -> Outage | None:
     """
     reported, resource = get_reported_resource(context, node), context.address.resource
     observed, is_reachable = observe_service(context, node), not unreachable_reason(context, node)
-    if observed.state == UNKNOWN and reported.is_presumed_stopped and node.report and is_reachable:
+    if observed.state == UNKNOWN and reported.is_presumed_stopped and is_reachable:
         reason = (
             f"{resource} is presumed to be stopped on {node.name}, which cannot query Pacemaker"
         )
-        return Outage(reason, node.report.sent_at_ms - reported.for_ms, is_confirmed=False)
+        return Outage(reason, 0, is_confirmed=False)
     if observed.state not in INTERRUPTED_STATES:
         return None
     # Before the IP's last move, a node in another partition might have been serving.
     since_ms = observed.since_ms and max(observed.since_ms, context.address.changed_at_ms)
-    if is_reachable and reported.state == "starting":
-        return Outage(f"{node.name} is starting {resource}", since_ms)
-    if is_reachable and reported.state in ("stopped", "failed") and observed.state != "starting":
-        reason = not_ready_reason(context, node) or f"is not running {resource}"
-        return Outage(f"{node.name} {reason}", since_ms)
-    phrase = "has failed" if observed.state == "failed" else f"is {observed.state}"
-    fact = f"{observed.resource or 'a resource of the service'} {phrase} there"
-    return Outage(f"{node.name} has the floating IP, but {fact}", since_ms)
+    name = observed.resource or "a resource of the service"
+    if observed.state == CRASHING:  # The last restart might have worked.
+        return Outage(f"{name} keeps failing on {node.name}", since_ms, is_confirmed=False)
+    failed = get_current_failure(context, node) if is_reachable else ""
+    if observed.state == "failed" or (failed and observed.state != "starting"):
+        return Outage(f"{failed or name} failed on {node.name}", since_ms)
+    return Outage(f"{name} is {observed.state} on {node.name}", since_ms)

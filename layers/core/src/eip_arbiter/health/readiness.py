@@ -26,6 +26,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 
+from eip_contract.fencing import FAILED, PENDING, REQUIRED
 from eip_contract.report import ResourceState
 
 from eip_arbiter.decision import liveness
@@ -33,6 +34,14 @@ from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import ClusterState, LastReport, Node
 from eip_arbiter.health.models import Ec2Findings
 from eip_arbiter.text import join_names, sanitize
+
+JOINED_STATES = ("online", "standby", "maintenance")
+"""The states of a node that has finished joining, so that Pacemaker shows the cluster reliably."""
+_FENCING_MESSAGES = {
+    FAILED: "Pacemaker failed to fence {node}",
+    PENDING: "Pacemaker is fencing {node}",
+    REQUIRED: "Pacemaker must fence {node} before it recovers resources",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +54,7 @@ class Readiness:
             that follows the node's name. Nodes that are ready have no entry.
         blocking_nodes: The instance IDs of the standby nodes that keep the verdict from being
             "yes".
-        reason: An explanation of the verdict beyond `node_reasons`, or "" if there is none.
+        reason: A sentence that explains the verdict beyond `node_reasons`, or "" if there is none.
     """
 
     verdict: str = "yes"
@@ -78,6 +87,25 @@ def list_reachable_reports(context: RuleContext) -> list[LastReport]:
     return [node.report for node in nodes if node.report and not unreachable_reason(context, node)]
 
 
+def list_witness_reports(context: RuleContext) -> list[LastReport]:
+    """Return the reports that count as evidence about other nodes and about the whole cluster."""
+    reports = list_reachable_reports(context)
+    return [report for report in reports if report.pacemaker_state in JOINED_STATES]
+
+
+def describe_fencing(
+    context: RuleContext, states: Collection[str] = _FENCING_MESSAGES
+) -> list[str]:
+    """Return a message for each node whose fencing a peer reports in one of the `states`."""
+    messages = {
+        _FENCING_MESSAGES[state].format(node=name)
+        for report in list_witness_reports(context)
+        for name, state in report.fencing.items()
+        if state in states and name != report.node_name
+    }
+    return sorted(messages)
+
+
 def get_reported_resource(context: RuleContext, node: Node) -> ResourceState:
     """Return the status of the IP's resource from the node's last report.
 
@@ -86,13 +114,6 @@ def get_reported_resource(context: RuleContext, node: Node) -> ResourceState:
     """
     resources = node.report.resources if node.report else {}
     return resources.get(context.address.resource, ResourceState("unknown", 0))
-
-
-def get_holder_resource(context: RuleContext) -> ResourceState:
-    """Return the status of the IP's resource on the holder, or "unknown" if it is unreachable."""
-    if context.holder is None or unreachable_reason(context, context.holder):
-        return ResourceState("unknown", 0)
-    return get_reported_resource(context, context.holder)
 
 
 def not_ready_reason(
@@ -129,6 +150,13 @@ def unreachable_reason(context: RuleContext, node: Node) -> str | None:
         return context.unavailable_reason(node)
     peer = liveness.find_suspecting_peer(context.state, node, context.now_ms)
     return f"has not reported since {peer.name} lost contact with it" if peer else None
+
+
+def offline_reason(context: RuleContext, node: Node) -> str | None:
+    """Return why the node does not report as a member that has finished joining, or None."""
+    return unreachable_reason(context, node) or context.unavailable_reason(
+        node, JOINED_STATES, allow_unhealthy=True
+    )
 
 
 def partitioned_reason(context: RuleContext, node: Node) -> str | None:
@@ -184,22 +212,6 @@ def is_split_from_holder(context: RuleContext, node: Node) -> bool:
     )
 
 
-def is_excluded_on_purpose(context: RuleContext, node: Node, findings: Ec2Findings) -> bool:
-    """Return True if the node has no fault that would keep it from running the service.
-
-    If such a node cannot take over, the cause is configuration that is probably intentional, such
-    as a Pacemaker constraint.
-    """
-    fault = (
-        unreachable_reason(context, node)
-        or partitioned_reason(context, node)
-        or context.unavailable_reason(node)
-    )
-    if fault or node.instance_id in findings.dry_run_errors:
-        return False
-    return not (context.resource_state(node) == "failed" or get_current_failure(context, node))
-
-
 # Failover readiness.
 
 
@@ -246,7 +258,7 @@ def check_readiness(context: RuleContext, findings: Ec2Findings) -> Readiness:
         reason = f"{ready[0].name} has not reported {question}"
     if findings.describe_error:
         error = sanitize(findings.describe_error)
-        reason = f"the location of the floating IP could not be read from EC2: {error}"
+        reason = f"The location of the floating IP could not be read from EC2: {error}"
     return replace(result, verdict="unknown" if reason else "yes", reason=reason)
 
 
@@ -262,14 +274,14 @@ def _describe_failover_blocker(context: RuleContext, findings: Ec2Findings) -> s
     address = context.address
     if findings.is_untagged:
         return f"{address.ip} has lost its eip-arbiter:cluster tag or was released"
-    if unfinished := _describe_unfinished_move(context):
-        return unfinished
+    if obstacle := _describe_unfinished_move(context) or _describe_pacemaker_obstacle(context):
+        return obstacle
     if not list_standby_nodes(context):
-        return "the cluster has no other node"
+        return "The cluster has no other node"
     if context.holder is None:
         stay_reason = liveness.in_use_reason(context.state, address, context.now_ms)
         unrequested = f"have not requested {address.ip} yet, so the arbiter has not moved it"
-        return f"the nodes {stay_reason or unrequested}"
+        return f"The nodes {stay_reason or unrequested}"
     nodes = [node for node in context.state.verified_nodes.values() if context.is_fresh(node)]
     for node in nodes:
         # Reports identify peers by name, so the arbiter cannot distinguish two nodes that have the
@@ -285,9 +297,17 @@ def _describe_unfinished_move(context: RuleContext) -> str | None:
     address, target = context.address, context.node_name(context.address.holder)
     if node := context.move_blocked_by:
         return (
-            f"the move to {target} is waiting, because {target} is not running {address.resource} "
+            f"The move to {target} is waiting, because {target} is not running {address.resource} "
             f"and {node.name} may be running it"
         )
     elapsed_ms = context.now_ms - address.changed_at_ms
     is_overdue = context.is_moving and elapsed_ms >= context.policy.move_timeout_ms
     return f"EC2 has not confirmed the move to {target}" if is_overdue else None
+
+
+def _describe_pacemaker_obstacle(context: RuleContext) -> str | None:
+    """Return why Pacemaker would not recover the service on any node, or None."""
+    holder = context.holder
+    if holder and holder.report and holder.report.pacemaker_state == "maintenance":
+        return f"{holder.name} is in maintenance mode"
+    return next(iter(describe_fencing(context, [FAILED])), None)

@@ -6,7 +6,8 @@ The status, the alerts, the dashboard and the metrics share one definition, with
   that has the IP. The report can come from that node or from a peer.
 - *Not serving*: a resource is stopped, failed, starting, stopping or unpromoted there, or the
   node is down, or the IP is somewhere else. `health.outages` describes these cases.
-- *Unknown*: there is no evidence either way. That is never "ok", and never ends an outage.
+- *Unknown*: there is no evidence either way, or a resource was restarted after a failure and no
+  monitor has had time to check it. That is never "ok", and never ends an outage.
 
 `health.readiness` defines the other terms.
 """
@@ -20,18 +21,18 @@ from eip_contract.service import INTERRUPTED_STATES, UNKNOWN
 
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
-from eip_arbiter.decision.models import Address, LastReport, Node
+from eip_arbiter.decision.models import LastReport, Node
 from eip_arbiter.health.readiness import (
+    JOINED_STATES,
     get_reported_resource,
     list_reachable_reports,
     list_standby_nodes,
+    list_witness_reports,
     unreachable_reason,
 )
 
 DESCRIBE_LAG_MS = 60_000
 """How long after a move EC2 and the instance metadata might still show the IP's old location."""
-_JOINED_STATES = ("online", "standby", "maintenance")
-"""The states of a node on which Pacemaker shows the resources reliably."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +73,7 @@ def _has_ip_without_grant(context: RuleContext, node: Node) -> bool:
         return False
     if address.resource in report.externally_managed and not context.is_fresh(node):
         # The other resource agent works without reports, as long as the node is in Corosync.
-        is_member = any(node.name in peer.members for peer in list_reachable_reports(context))
+        is_member = any(node.name in peer.members for peer in list_witness_reports(context))
         return is_member and not (context.holder and context.is_claiming(context.holder))
     # Shortly after a move, the previous holder's instance metadata might still show the IP. A
     # report from that period is therefore no evidence of a manual move.
@@ -99,7 +100,7 @@ def observe_service(context: RuleContext, node: Node) -> Observation:
     # A peer's older report might predate the event that made the node's own state unknown.
     peers = [
         peer
-        for peer in list_reachable_reports(context)
+        for peer in list_witness_reports(context)
         if peer is not report and peer.sent_at_ms >= unknown_since_ms
         if node.name in peer.members and node.name not in peer.suspects
     ]
@@ -125,11 +126,12 @@ def _read_own_report(report: LastReport, reported: ResourceState, name: str) -> 
 def _read_service_status(report: LastReport, node_name: str, name: str) -> Observation:
     """Return what a report shows of the service of the resource `name` on one of its members."""
     reported = report.resources.get(name)
-    if not (
-        reported and (service := reported.service) and report.pacemaker_state in _JOINED_STATES
-    ):
+    if not (reported and (service := reported.service) and report.pacemaker_state in JOINED_STATES):
         return Observation()
     instance, for_ms = service.get_instance(node_name, name), service.interrupted_for_ms
+    # A service that has just moved to the reporting node is interrupted only for the IP's clients.
+    if not for_ms and node_name != report.node_name:
+        for_ms = reported.for_ms
     return Observation(instance.state, instance.resource, for_ms and report.sent_at_ms - for_ms)
 
 
@@ -139,27 +141,6 @@ def list_service_resources(context: RuleContext) -> tuple[str, ...]:
     service = get_reported_resource(context, node).service if node else None
     names = service.resources if service else ()
     return tuple(sorted(names, key=lambda name: name in context.state.addresses))
-
-
-def list_possible_group(context: RuleContext) -> tuple[Address, ...]:
-    """Return the IPs in this IP's group, or all IPs of its holder while the groups are unknown.
-
-    An agent cannot report the groups while Pacemaker is stopped, as after a boot.
-    """
-    report = context.holder.report if context.holder else None
-    if report is None or report.pacemaker_state in _JOINED_STATES or len(context.group) > 1:
-        return context.group
-    peers = (node.report for node in context.state.verified_nodes.values() if node.report)
-    is_known_to_peer = any(peer.pacemaker_state in _JOINED_STATES for peer in peers)
-    if report.pacemaker_state == "offline" and is_known_to_peer:
-        return context.group
-    addresses = context.state.addresses.values()
-    return tuple(each for each in addresses if each.holder == context.address.holder)
-
-
-def is_recovering(context: RuleContext) -> bool:
-    """Return True if Pacemaker is starting or stopping resources during an interruption."""
-    return any(each.service and each.service.is_recovering for each in _list_states(context))
 
 
 def is_disabled(context: RuleContext) -> bool:
@@ -173,12 +154,12 @@ def is_disabled(context: RuleContext) -> bool:
     """
     node, name = find_node_with_ip(context), context.address.resource
     reports = [report for report in list_reachable_reports(context) if name in report.resources]
-    states = [each.resources[name] for each in reports if each.pacemaker_state in _JOINED_STATES]
+    states = [each.resources[name] for each in reports if each.pacemaker_state in JOINED_STATES]
     nodes = context.state.verified_nodes.values()
     if not states and nodes and all(map(context.is_fresh, nodes)):
         services = (get_reported_resource(context, each).service for each in nodes)
         return all(service and service.is_disabled for service in services)
-    is_joined = node and node.report and node.report.pacemaker_state in _JOINED_STATES
+    is_joined = node and node.report and node.report.pacemaker_state in JOINED_STATES
     if node and is_joined and not unreachable_reason(context, node):
         states = [get_reported_resource(context, node)]
     return any(each.service and each.service.is_disabled for each in states)
@@ -186,9 +167,7 @@ def is_disabled(context: RuleContext) -> bool:
 
 def is_resource_deleted(context: RuleContext) -> bool:
     """Return True if all nodes that can read Pacemaker report that the IP has no resource."""
-    return {each.is_missing for each in _list_states(context) if each.state != "unknown"} == {True}
-
-
-def _list_states(context: RuleContext) -> list[ResourceState]:
-    name, reports = context.address.resource, list_reachable_reports(context)
-    return [report.resources[name] for report in reports if name in report.resources]
+    reported = (
+        report.resources.get(context.address.resource) for report in list_witness_reports(context)
+    )
+    return {each.is_missing for each in reported if each and each.state != "unknown"} == {True}

@@ -1,248 +1,162 @@
-"""Decides when a problem is alerted and when its alert is resolved.
+"""Decides which notifications a check of a cluster causes. This module performs no I/O.
 
-The reconciler checks each cluster once a minute and passes the current problems to `update_alerts`,
-which performs no I/O. `AlertSender` stores the new alert states and sends the notifications.
-Normally, operators get one notification when a problem opens and one when it is resolved.
-
-A problem is *flapping* if it keeps clearing and returning. A *failover request* is an operator's
-request to move the service. The *holder* is the node that a floating IP is assigned to.
-
-An alert is *open* from its first notification until it is resolved. `AlertState.notified_severity`
-is "" unless the alert is open, and `AlertState.cleared_at_ms` is 0 while the problem exists.
+- A problem *opens* an alert when its grace period ends, unless an operator has silenced it.
+- An open alert is *updated* only if its problem is confirmed, or spreads to another IP or node.
+- An open alert is *resolved* by the first check that no longer finds its problem.
+- During an outage or a failover request, only DOWN opens and resolves. Other problems are then
+  usually side effects, or cannot be observed.
 """
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from eip_contract.fencing import FAILED
-
 from eip_arbiter.arbitration.notifications import (
+    ADDRESS_MOVED,
     PROBLEM_OPENED,
-    PROBLEM_PROGRESS,
     PROBLEM_RESOLVED,
     Notification,
+    describe_move,
 )
-from eip_arbiter.decision.models import HOUR_MS
+from eip_arbiter.decision.models import DRIFT_RULE, Address, ClusterState, HistoryEntry, Phase
 from eip_arbiter.health.checker import ClusterHealth
-from eip_arbiter.health.models import (
-    OUTAGE_GRACE_MS,
-    PLANNED_KINDS,
-    SEVERITIES,
-    AlertState,
-    CheckResult,
-    Problem,
-)
-from eip_arbiter.health.problems import get_outage_key
-from eip_arbiter.health.readiness import unreachable_reason
+from eip_arbiter.health.models import DOWN, AlertState, Assignment, Problem
 from eip_arbiter.text import format_duration, format_time
-
-FLAP_THRESHOLD = 3
-"""The number of occurrences, each within an hour of the last, that mark a problem as flapping.
-
-A flapping problem is alerted without a grace period. An outage never counts as flapping.
-"""
-FLAP_RESOLVE_DELAY_MS = 1_800_000
-"""How long a flapping problem must stay clear before its alert is resolved."""
-REALERT_DELAY_MS = 300_000
-"""How long a problem that returns while its alert is open must last before it is alerted again."""
-
-AlertUpdate = tuple[AlertState, Notification | None]
-"""The new state of an alert, and the notification to send, if any."""
 
 
 def update_alerts(
-    cluster: ClusterHealth, last_check: CheckResult, now_ms: int
+    cluster: ClusterHealth, previous: Mapping[str, AlertState], now_ms: int
 ) -> tuple[dict[str, AlertState], list[Notification]]:
-    """Return the cluster's new alert states, by problem key, and the notifications to send."""
-    has_request = any(problem.kind == "failover-pending" for problem in cluster.problems)
-    resumed_ms = cluster.state.resumed_at_ms if cluster.state else 0
-    updates = {
-        problem.key: _update_active_problem(
-            last_check.alerts.get(problem.key), problem, now_ms, resumed_ms, has_request=has_request
-        )
-        for problem in cluster.problems
-    }
-    undetectable = _find_undetectable_problems(cluster)
-    for key, alert in last_check.alerts.items():
-        if key not in updates:
-            # This check did not find the problem. The alert still stays open if the problem cannot
-            # be detected now. An outage needs no such rule, because it remains a problem then.
-            if alert.notified_severity and alert.problem.kind in undetectable:
-                updates[key] = alert, None
+    """Return the cluster's new alert states, by kind, and the notifications to send."""
+    has_request = any(health.context.address.request for health in cluster.addresses)
+    is_unsettled = has_request or cluster.outage is not None
+    problems = {each.kind: each for each in (*cluster.problems, *cluster.implied_problems)}
+    alerts, notifications = {}, []
+    for kind, alert in previous.items():
+        if kind not in problems and alert.is_open:
+            if is_unsettled and kind != DOWN:
+                alerts[kind] = alert
             else:
-                updates[key] = _update_cleared_problem(alert, cluster, now_ms)
-    # Drop the state of a closed alert once its problem has been clear for an hour. Until then, the
-    # state is needed to detect flapping.
-    alerts = {
-        key: alert
-        for key, (alert, _) in updates.items()
-        if alert.notified_severity or not 0 < alert.cleared_at_ms <= now_ms - HOUR_MS
-    }
-    return alerts, [notification for _, notification in updates.values() if notification]
+                notifications.append(_build_resolution(cluster, kind, alert, now_ms))
+    for kind, problem in problems.items():
+        if problem.due_at_ms is None:
+            continue
+        alert = previous.get(kind, AlertState(problem.since_ms))
+        is_due = now_ms >= problem.due_at_ms and problem in cluster.problems
+        if problem.silenced_until_ms:
+            if alert.is_open:
+                notifications.append(_build_silence_notification(problem, alert, now_ms))
+            alert = AlertState(alert.since_ms)
+        elif is_due and (kind == DOWN or not is_unsettled) and _has_news(problem, alert):
+            notifications.append(_build_alert(problem, now_ms, is_update=alert.is_open))
+            subjects = tuple(dict.fromkeys((*alert.subjects, *problem.subjects)))
+            is_unconfirmed = problem.is_unconfirmed and (alert.is_unconfirmed or not alert.is_open)
+            alert = AlertState(problem.since_ms, problem.severity, subjects, is_unconfirmed)
+        alerts[kind] = alert
+    return alerts, notifications
 
 
-def _is_flapping(alert: AlertState) -> bool:
-    """Return True if the problem's alerts are damped. Every outage gets its own alert."""
-    return alert.count >= FLAP_THRESHOLD and alert.problem.kind != "down"
+def _has_news(problem: Problem, alert: AlertState) -> bool:
+    is_confirmed_now = alert.is_unconfirmed and not problem.is_unconfirmed
+    return not alert.is_open or is_confirmed_now or not set(problem.subjects) <= set(alert.subjects)
 
 
-def _find_undetectable_problems(cluster: ClusterHealth) -> set[str]:
-    """Return the kinds of the problems that could exist now without being detected."""
-    undetectable = set[str]()
-    for health in cluster.addresses:
-        context = health.context
-        # The address is not ready for automatic failover, so an earlier problem might persist.
-        if health.readiness.verdict != "yes":
-            undetectable.add("failover")
-        # A pending failover request suppresses some problems of the kinds "node" and "failover".
-        if context.request_address.request:
-            undetectable |= {"node", "failover"}
-        # The following problems are detected from the holder's reports, so they are undetectable if
-        # there is no holder or the holder is unreachable.
-        if context.holder is None or unreachable_reason(context, context.holder):
-            undetectable |= {"split-brain", "maintenance", "metadata"}
-    return undetectable
+def _build_alert(problem: Problem, now_ms: int, *, is_update: bool) -> Notification:
+    detail = {**problem.to_json(), "cluster_id": problem.cluster, "at_ms": now_ms}
+    del detail["silenced_until_ms"]
+    message = f"Update: {problem.message}" if is_update else problem.message
+    return Notification(PROBLEM_OPENED, detail | {"message": message, "is_update": is_update})
 
 
-def _count_occurrence(
-    previous: AlertState | None, problem: Problem, *, has_request: bool
-) -> AlertState:
-    """Return the alert state with the current problem and its number of occurrences."""
-    is_new = previous is None or previous.cleared_at_ms > 0
-    alert = replace(previous or AlertState(problem), problem=problem, cleared_at_ms=0)
-    # Count a new occurrence for flap detection, with three exceptions. A problem with a `cause` is
-    # only the effect of another problem. A brief outage during a requested failover is expected.
-    # So are the problems during a silence, such as several reboots for patching.
-    if is_new and not (problem.cause or has_request or problem.silenced_until_ms):
-        alert = replace(alert, count=alert.count + 1)
-    # While the problem is only an effect and has no open alert, reset its count. Otherwise an old
-    # count would survive for as long as the cause does, and later mark the problem as flapping.
-    if problem.cause and not alert.notified_severity:
-        alert = replace(alert, count=0)
-    return alert
-
-
-def _update_active_problem(
-    previous: AlertState | None,
-    problem: Problem,
-    now_ms: int,
-    resumed_at_ms: int,
-    *,
-    has_request: bool,
-) -> AlertUpdate:
-    """Return the new alert state of a problem that exists now, and the notification, if any.
-
-    `previous` is the state from the last check, or None for a new problem. `has_request` is True if
-    an operator's failover request is pending in the cluster.
-    """
-    alert = _count_occurrence(previous, problem, has_request=has_request)
-    # An operator has silenced the problem, so close its open alert.
-    if problem.silenced_until_ms and alert.notified_severity:
-        until = format_time(problem.silenced_until_ms)
-        message = f"Silenced until {until} (not resolved): {problem.message}"
-        notification = _build_notification(PROBLEM_RESOLVED, alert, now_ms, message=message)
-        return replace(alert, notified_severity=""), notification
-    if problem.silenced_until_ms or problem.cause or problem.kind in PLANNED_KINDS:
-        return alert, None
-    duration_ms = now_ms - problem.since_ms
-    is_flapping = _is_flapping(alert)
-    is_recoverable = problem.remediation["action"] == "failover"
-    stages = alert.reported_stages if alert.notified_severity else ()
-    is_new_stage = problem.wait_stage not in ("", *stages)
-    stages += (problem.wait_stage,) if is_new_stage else ()
-    if previous and alert.notified_severity:
-        # The alert is already open, so it is sent again only if the situation has changed.
-        # `SEVERITIES` lists the most severe level first.
-        is_worse = SEVERITIES.index(problem.severity) < SEVERITIES.index(alert.notified_severity)
-        was_recoverable = previous.problem.remediation["action"] == "failover"
-        has_returned = alert.notified_at_ms < problem.since_ms and duration_ms >= REALERT_DELAY_MS
-        is_due = is_worse or has_returned or (is_recoverable and not was_recoverable)
-        # An outage can be alerted before an agent has found its cause.
-        is_confirmed_now = previous.problem.is_unconfirmed and not problem.is_unconfirmed
-        is_due |= (alert.awaits_repair or is_confirmed_now) and problem.is_repair
-        is_due |= is_new_stage and problem.wait_stage == FAILED
-        if is_new_stage and not is_due:
-            alert = replace(alert, reported_stages=stages)
-            return alert, _build_notification(PROBLEM_PROGRESS, alert, now_ms, message="Update:")
-    else:
-        # After an outage of the arbiter, the stored reports can show a problem that is long over.
-        is_lasting = min(duration_ms, now_ms - resumed_at_ms) >= problem.grace_ms
-        is_due = is_lasting or (is_flapping and not has_request)
-    if not is_due:
-        return alert, None
-    # Nodes state the age of an outage themselves, so a compromised node could trigger an alert with
-    # every other report. Real outages are at least one grace period apart. Keeping the previous
-    # state postpones the alert instead of dropping it.
-    if previous and problem.kind == "down" and now_ms - previous.notified_at_ms < OUTAGE_GRACE_MS:
-        return previous, None
-    details = problem.details
-    if is_flapping:
-        details += f" This problem has occurred {alert.count} times, so the alert stays open until"
-        details += f" the problem has been clear for {format_duration(FLAP_RESOLVE_DELAY_MS)}."
-    fields: dict[str, object] = {"details": details.strip()}
-    if problem.is_unconfirmed:
-        fields["is_unconfirmed"] = True
-    if alert.notified_severity and problem.kind == "down":
-        fields |= {"message": f"Update: {problem.message}", "is_update": True}
-    alert = replace(alert, notified_severity=problem.severity, notified_at_ms=now_ms)
-    awaits_repair = problem.kind == "down" and not (problem.is_repair or is_recoverable)
-    alert = replace(
-        alert, notified_zone=problem.zone, awaits_repair=awaits_repair, reported_stages=stages
-    )
-    return alert, _build_notification(PROBLEM_OPENED, alert, now_ms, **fields)
-
-
-def _update_cleared_problem(alert: AlertState, cluster: ClusterHealth, now_ms: int) -> AlertUpdate:
-    """Return the new alert state of a problem that has cleared, and the notification, if any.
-
-    An open alert is resolved immediately, unless the problem is flapping. The alert of a flapping
-    problem stays open for `FLAP_RESOLVE_DELAY_MS`, or until the cluster is removed.
-    """
-    alert = replace(alert, cleared_at_ms=alert.cleared_at_ms or now_ms)
-    is_flapping = _is_flapping(alert)
-    is_removed = cluster.state and cluster.state.is_empty
-    might_return = is_flapping and now_ms - alert.cleared_at_ms < FLAP_RESOLVE_DELAY_MS
-    if not alert.notified_severity or (might_return and not is_removed):
-        return alert, None
-    duration = format_duration(alert.cleared_at_ms - alert.problem.since_ms)
-    summary = f"occurred {alert.count} times" if is_flapping else f"lasted about {duration}"
-    # The details of another problem would refer to a command that this alert does not have.
-    status = cluster.problems[0].message if cluster.problems else cluster.message
-    details = f"The problem {summary}. Current status: {status}"
-    overrides = {"message": f"Resolved: {alert.problem.message}", "details": details}
-    if reason := _explain_closure(alert.problem, cluster):
-        overrides["message"] = f"Closed (not resolved): {alert.problem.message}"
-        overrides["details"] = f"The alert is closed because {reason}. {details}"
-    notification = _build_notification(PROBLEM_RESOLVED, alert, now_ms, **overrides)
-    return replace(alert, notified_severity=""), notification
-
-
-def _explain_closure(problem: Problem, cluster: ClusterHealth) -> str | None:
-    """Return why an outage has ended although its service is not running, or None if it runs."""
-    if problem.kind != "down":
-        return None
-    if not cluster.addresses:
-        return "the cluster has left the arbiter"
-    healths = [each for each in cluster.addresses if get_outage_key(each.context) == problem.key]
-    if not healths:
-        return f"the arbiter no longer watches {problem.subject} as a separate service"
-    return next(filter(None, (health.out_of_use_reason for health in healths)), None)
-
-
-def _build_notification(
-    kind: str, alert: AlertState, now_ms: int, **fields: object
+def _build_resolution(
+    cluster: ClusterHealth, kind: str, alert: AlertState, now_ms: int
 ) -> Notification:
-    """Build a notification of the type `kind` about the alert's problem.
+    """Return the end of an alert. The message must not read like the alert itself."""
+    cluster_id = cluster.cluster_id
+    message = f"Resolved: {cluster_id} no longer has the problem {kind}."
+    affected = [
+        each for each in cluster.addresses if each.context.address.resource in alert.subjects
+    ]
+    if not (cluster.addresses or cluster.problems):
+        message = f"Closed: the arbiter no longer manages {cluster_id}."
+    elif kind == DOWN and not (affected and all(each.serving == "yes" for each in affected)):
+        message = f"Closed: {cluster_id} has no unplanned outage now, but is not fully in service."
+    elif kind == DOWN:
+        message = f"Resolved: {cluster_id} is serving again."
+    elif not cluster.problems:
+        message = f"Resolved: {cluster_id} is ok again."
+    duration = format_duration(now_ms - alert.since_ms)
+    details = f"The problem lasted up to {duration}. Current status: {cluster.message}"
+    problem = Problem(cluster_id, kind, alert.severity, message, details)
+    return _build_end(problem, alert, now_ms)
 
-    `fields` override values in the problem's JSON form, such as `message` or `details`.
+
+def _build_silence_notification(problem: Problem, alert: AlertState, now_ms: int) -> Notification:
+    """Return the end of an alert that an operator has silenced. It closes a pager's incident."""
+    message = f"Silenced: {problem.key}, until {format_time(problem.silenced_until_ms)}."
+    details = f"The problem is not resolved. {problem.full_message}"
+    return _build_end(replace(problem, message=message, details=details), alert, now_ms)
+
+
+def _build_end(problem: Problem, alert: AlertState, now_ms: int) -> Notification:
+    names = ("key", "kind", "severity", "message", "details", "runbook")
+    detail = {name: problem.to_json()[name] for name in names}
+    times = {"since_ms": alert.since_ms, "at_ms": now_ms}
+    return Notification(PROBLEM_RESOLVED, {"cluster_id": problem.cluster, **detail, **times})
+
+
+# Moves. The function that moves an IP sends the event, and the next check includes it in the email.
+
+
+def update_assignments(
+    state: ClusterState, previous: Mapping[str, Assignment]
+) -> dict[str, Assignment]:
+    """Return the last settled assignment of each floating IP, by resource name."""
+    assignments = {name: previous[name] for name in state.addresses if name in previous}
+    for name, address in state.addresses.items():
+        if address.holder and address.phase is Phase.SETTLED:
+            assignments[name] = Assignment(address.term, state.nodes[address.holder].name)
+    return assignments
+
+
+def build_move_summary(
+    state: ClusterState,
+    address: Address,
+    before: Assignment | None,
+    history: Sequence[HistoryEntry],
+) -> Notification | None:
+    """Return the notification about an IP's moves since the last check, or None.
+
+    Args:
+        state: The cluster's state.
+        address: The IP, which is settled on its holder.
+        before: The IP's assignment at the last check, or None if this is its first check.
+        history: The cluster's recent history, which provides the reason.
     """
-    problem = alert.problem
-    metadata = {"cluster_id": problem.cluster, "at_ms": now_ms, "count": max(alert.count, 1)}
-    detail = {**problem.to_json(), **metadata, **fields}
-    detail |= {"zone": alert.notified_zone} if alert.notified_zone else {}
-    if kind == PROBLEM_RESOLVED:
-        # Running the remediation after the problem is resolved could do harm. The notifier
-        # suggests the `history` command instead.
-        del detail["command"], detail["action"]
-    return Notification(kind, detail)
+    grants = (
+        each for each in history if each.kind == "grant" and each.resource == address.resource
+    )
+    facts = next((grant.facts for grant in grants if grant.term == address.term), None)
+    previous_name = before.node_name if before else facts.previous_node if facts else ""
+    count = address.term - before.term if before else 1
+    is_false_drift = address.rule == DRIFT_RULE and 0 < count <= address.false_drift_count
+    if not previous_name or count < 1 or is_false_drift or address.is_location_assumed:
+        return None
+    name = state.nodes[address.holder or ""].name
+    change = (
+        f"was assigned to {name} again"
+        if name == previous_name
+        else f"moved from {previous_name} to {name}"
+    )
+    details = describe_move(address, facts.reason) if facts and facts.reason else ""
+    if count > 1:
+        details += f" It was assigned {count} times since the last check."
+    detail = {
+        "cluster_id": state.cluster_id,
+        "at_ms": address.changed_at_ms,
+        "message": f"{state.cluster_id}: {address.ip} {change}.",
+        "details": details.strip(),
+        "runbook": "address-moved",
+    }
+    return Notification(ADDRESS_MOVED, detail)

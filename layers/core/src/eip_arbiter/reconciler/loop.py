@@ -32,13 +32,14 @@ from eip_contract.report import ReportRejected
 
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.arbitration.discovery import Discovery
+from eip_arbiter.arbitration.history import build_standalone_entry
 from eip_arbiter.arbitration.notifications import HEARTBEAT, Notification
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.fallback import find_possible_mover
 from eip_arbiter.decision.liveness import (
     FIRST_REPORT_WAIT_MS,
-    is_cluster_silent,
     is_moved_externally,
+    receiving_since_ms,
 )
 from eip_arbiter.decision.models import (
     Address,
@@ -52,15 +53,7 @@ from eip_arbiter.decision.models import (
 from eip_arbiter.decision.rules import find_adoption
 from eip_arbiter.health import readiness
 from eip_arbiter.health.checker import ClusterHealth, ClusterRecord, HealthChecker
-from eip_arbiter.health.models import (
-    CRITICAL,
-    MAX_RUN_GAP_MS,
-    WARNING,
-    CheckResult,
-    Ec2Findings,
-    Ec2Reader,
-)
-from eip_arbiter.health.problems import SAME_FAULT_WINDOW_MS
+from eip_arbiter.health.models import CRITICAL, WARNING, CheckResult, Ec2Findings, Ec2Reader
 from eip_arbiter.health.serving import DESCRIBE_LAG_MS
 from eip_arbiter.ports import (
     Association,
@@ -71,17 +64,19 @@ from eip_arbiter.ports import (
     TagScan,
     Telemetry,
 )
-from eip_arbiter.reconciler.alerts import update_alerts
-from eip_arbiter.reconciler.delivery import AlertSender, CheckStore
-from eip_arbiter.reconciler.email_backlog import EmailBacklog
-from eip_arbiter.text import format_duration
+from eip_arbiter.reconciler.alerts import build_move_summary, update_alerts, update_assignments
+from eip_arbiter.reconciler.delivery import CheckStore, Delivery, Mailer, enqueue
 
 MINUTE_MS = 60_000
 """One minute, which is the interval between two runs."""
 RUN_TIME_LIMIT_MS = 40_000
 """The time into a run after which no cluster check starts, so that the run does not time out."""
-EMAIL_TIME_LIMIT_MS = 47_000
-"""The time into a run after which the remaining emails are left to the next run."""
+DELIVERY_TIME_LIMIT_MS = 47_000
+"""The time into a run after which the remaining notifications are left to the next run."""
+RUN_TIMEOUT_MS = 55_000
+"""The function's timeout in template.yaml. A run that crashes excludes other runs for this long."""
+HISTORY_ENTRIES_READ = 30
+"""How many history entries are searched for the reason of a move."""
 DRY_RUN_TIME_LIMIT_MS = 28_000
 """The time into a run after which no dry run starts.
 
@@ -357,6 +352,7 @@ class Reconciler:
         fleet_store: Reads all clusters, and stores the results of the checks.
         gauges: Publishes the stack's metrics, given their values by name.
         sleep: Waits for a number of seconds.
+        mailer: Sends the run's email.
         cli_options: The command-line options to add to the commands that alerts suggest.
     """
 
@@ -365,13 +361,14 @@ class Reconciler:
     fleet_store: CheckStore
     gauges: Callable[[Mapping[str, float]], None]
     sleep: Callable[[float], None]
+    mailer: Mailer
     cli_options: str = ""
 
     def __call__(self, _event: Any, context: LambdaContext) -> dict[str, int]:
         """Handle a scheduled invocation by calling `run`, and return its result.
 
         AWS errors propagate and fail the invocation. The next run repeats the checks, and
-        `ReconcilerAlarm` fires after three failed runs.
+        `ArbiterAlarm` fires after three failed runs.
         """
         arbiter = self.arbiter.for_invocation(context.get_remaining_time_in_millis())
         return replace(self, arbiter=arbiter).run()
@@ -384,14 +381,25 @@ class Reconciler:
 
         Returns:
             The number of checked clusters under "clusters", and the number of addresses that are
-            not ready for an automatic failover under "not_ready".
+            not ready for an automatic failover under "not_ready". Both are 0 if another run is in
+            progress, as when EventBridge delivers the schedule's event twice.
         """
-        arbiter, start_ms = self.arbiter, self.arbiter.clock()
-        gap_ms = start_ms - (self.fleet_store.record_run(start_ms) or start_ms)
+        start_ms = self.arbiter.clock()
+        if not self.fleet_store.begin_run(start_ms, start_ms + RUN_TIMEOUT_MS):
+            self.arbiter.telemetry.info("Run skipped; another run is in progress")
+            return {"clusters": 0, "not_ready": 0}
+        try:
+            return self._check_clusters(start_ms)
+        finally:
+            with suppress(StoreError):  # The exclusion expires before the next scheduled run.
+                self.fleet_store.end_run(start_ms)
+
+    def _check_clusters(self, start_ms: int) -> dict[str, int]:
+        arbiter = self.arbiter
         # An external monitor can use the heartbeat event to detect that the reconciler has stopped.
         # The event is sent before the checks, whose duration varies, so that it arrives at the same
-        # second of each minute. "quiet" keeps the event from being emailed.
-        arbiter.notifier.enqueue(Notification(HEARTBEAT, {"at_ms": start_ms, "quiet": True}))
+        # second of each minute.
+        arbiter.notifier.enqueue(Notification(HEARTBEAT, {"at_ms": start_ms}))
         arbiter.notifier.flush()
         tags = read_tags(self.ec2, arbiter.telemetry)
         known_ids = self.fleet_store.list_cluster_ids()
@@ -399,7 +407,7 @@ class Reconciler:
         budget = DryRunBudget(
             self.ec2, has_time=lambda: arbiter.clock() - start_ms < DRY_RUN_TIME_LIMIT_MS
         )
-        run = _Run(self, tags, gap_ms, budget)
+        run = _Run(self, tags, budget)
         checked, errors = list[ClusterHealth](), list[Exception]()
         unchecked = 0
         for position, record in enumerate(self._read_clusters(cluster_ids, start_ms)):
@@ -422,7 +430,13 @@ class Reconciler:
                 arbiter.telemetry.error(
                     "Cluster check failed", cluster=record.cluster_id, error=message
                 )
-                run.record_failed_check(record)
+        Delivery(
+            arbiter.notifier,
+            self.mailer,
+            self.fleet_store,
+            arbiter.telemetry,
+            has_time=lambda: arbiter.clock() - start_ms < DELIVERY_TIME_LIMIT_MS,
+        ).deliver(run.results)
         current_ids = (known_ids | {health.cluster_id for health in checked}) - run.retired_ids
         if current_ids != known_ids:
             self.fleet_store.save_cluster_ids(current_ids)
@@ -431,31 +445,28 @@ class Reconciler:
         # is at least 1, because the scan might have missed a cluster that is not known yet.
         unchecked = max(len(cluster_ids), 1) if tags.error else unchecked
         self.gauges({"Down": counts[CRITICAL], "AtRisk": counts[WARNING], "Unchecked": unchecked})
-        backlog = EmailBacklog(
-            AlertSender(arbiter, self.fleet_store), start_ms + EMAIL_TIME_LIMIT_MS
-        )
-        backlog.send(run.results, self.cli_options)
         if errors or tags.error:
             raise tags.error or errors[0]
         not_ready = sum(ip.failover != "yes" for health in checked for ip in health.addresses)
         return {"clusters": len(checked), "not_ready": not_ready}
 
     def _read_clusters(self, cluster_ids: list[str], start_ms: int) -> Iterator[ClusterRecord]:
-        """Yield the record of each cluster. Clusters that have just gone silent come last.
+        """Yield the record of each cluster. Clusters whose reports might be outdated come last.
 
-        If no node of a cluster is reporting, the arbiter itself might have been down until this run
-        began. The nodes therefore get one report interval before the cluster is read again.
+        If a cluster's reports have stopped or have only just resumed, the arbiter itself might have
+        been down until this run began. The nodes therefore get one report interval before the
+        cluster is read again. A cluster that is already known to be down does not need that wait.
         """
-        clock, silent_ids = self.arbiter.clock, []
+        clock, deferred_ids = self.arbiter.clock, []
         for record in self.fleet_store.read_clusters(cluster_ids):
-            is_silent = record.state and is_cluster_silent(record.state, clock())
-            if is_silent and not record.last_check.outage_keys:
-                silent_ids.append(record.cluster_id)
+            since_ms = receiving_since_ms(record.state, clock()) if record.state else 0
+            if clock() - since_ms < FIRST_REPORT_WAIT_MS and not record.last_check.down_resources:
+                deferred_ids.append(record.cluster_id)
             else:
                 yield record
-        if silent_ids:
+        if deferred_ids:
             self.sleep(max(0, start_ms + FIRST_REPORT_WAIT_MS - clock()) / 1000)
-            yield from self.fleet_store.read_clusters(silent_ids)
+            yield from self.fleet_store.read_clusters(deferred_ids)
 
 
 @dataclass(frozen=True)
@@ -465,22 +476,20 @@ class _Run:
     Attributes:
         reconciler: The reconciler that started the run.
         tags: The tags that were read at the start of the run.
-        gap_ms: The time since the previous run, or 0 for the first run.
         budget: The dry runs that remain for this run.
-        retired_ids: The clusters that have no address, no problem and no open alert. Later runs
+        retired_ids: The clusters that have no address, no problem and nothing to send. Later runs
             skip these clusters until an address is tagged for them again.
         results: The stored result of each checked cluster, by cluster ID.
     """
 
     reconciler: Reconciler
     tags: RegionTags
-    gap_ms: int
     budget: DryRunBudget
     retired_ids: set[str] = field(default_factory=set)
     results: dict[str, CheckResult] = field(default_factory=dict)
 
     def check(self, record: ClusterRecord, *, with_dry_runs: bool) -> list[ClusterHealth]:
-        """Check one cluster, send its alerts, and store the result.
+        """Check one cluster, and store the result together with the notifications to send.
 
         Returns:
             A list with the cluster's health as its only item. The list is empty if the cluster has
@@ -503,27 +512,12 @@ class _Run:
             state, result = self._reconcile_with_ec2(state, previous, with_dry_runs=with_dry_runs)
         checker = HealthChecker(arbiter.policy, arbiter.clock, self.reconciler.cli_options)
         health = checker.check_cluster(state, result)
-        timeline = health.build_timeline(arbiter.clock(), last_run_ms=arbiter.clock())
-        if self.gap_ms > MAX_RUN_GAP_MS:
-            # After missed runs, the reports might be outdated, so only the next run ends the gap.
-            timeline = result.timeline.record("no_data", arbiter.clock() - self.gap_ms)
-        result = replace(result, timeline=timeline)
-        result = self._send_alerts(health, state, result, previous)
+        result = self._update_notifications(health, state, result, previous)
         self.results[state.cluster_id] = result
-        has_unsent = result.unsent or result.zone_emails or result.move_emails
-        has_open_alert = any(alert.notified_severity for alert in result.alerts.values())
-        if not (health.addresses or health.problems or has_open_alert or has_unsent):
+        has_unsent = result.unsent_events or result.unsent_emails
+        if not (health.addresses or health.problems or has_unsent):
             self.retired_ids.add(health.cluster_id)
         return [health]
-
-    def record_failed_check(self, record: ClusterRecord) -> None:
-        """Try to mark the cluster's timeline as having no data until its next successful check."""
-        arbiter, previous = self.reconciler.arbiter, record.last_check
-        timeline = previous.timeline.record("no_data", arbiter.clock() - self.gap_ms)
-        if record.state and timeline != previous.timeline:
-            sender = AlertSender(arbiter, self.reconciler.fleet_store)
-            with suppress(StoreError):
-                sender.save_and_send(record.state, replace(previous, timeline=timeline), ())
 
     def _reconcile_with_ec2(
         self, state: ClusterState, previous: CheckResult, *, with_dry_runs: bool
@@ -552,39 +546,51 @@ class _Run:
         tag_errors = previous.tag_errors if tag_errors is None else tag_errors
         return state, replace(previous, ec2=findings_by_resource, tag_errors=tag_errors)
 
-    def _send_alerts(
+    def _update_notifications(
         self, health: ClusterHealth, state: ClusterState, result: CheckResult, previous: CheckResult
     ) -> CheckResult:
-        """Store the result with the new alert states, and send the alerts that are due or unsent.
-
-        Returns:
-            The stored result, or `previous` if another invocation was updating the cluster's alerts
-            at the same time. The next run then repeats the check.
-        """
-        arbiter, now_ms = self.reconciler.arbiter, self.reconciler.arbiter.clock()
-        alerts, notifications = update_alerts(health, result, now_ms)
-        sender = AlertSender(arbiter, self.reconciler.fleet_store)
-        if self.gap_ms > MAX_RUN_GAP_MS:
-            # Several runs were missed, so the control plane (the Lambda functions and their table)
-            # was probably down. The nodes' latest reports might not have arrived yet, and healthy
-            # nodes would then appear to be unreachable. So send no alerts in this run.
-            alerts, notifications = dict(result.alerts), []
-            duration = format_duration(self.gap_ms)
-            sender.record(state, [f"The control plane was unavailable for up to {duration}."])
-        # End the silence of an outage that is over, so that it does not hide the next outage. A
-        # prompt relapse stays silenced, because operators could not silence a crash loop otherwise.
-        cutoff_ms = now_ms - SAME_FAULT_WINDOW_MS
-        recent = {key for key, alert in alerts.items() if not 0 < alert.cleared_at_ms <= cutoff_ms}
-        # The key of an outage ends in "/down", and an end time of 0 ends the silence.
-        if ended := {key: 0 for key in (result.silences.keys() - recent) if key.endswith("/down")}:
-            self.reconciler.fleet_store.save_silences(state.cluster_id, ended)
-        result = replace(result, alerts=alerts)
-        # Save the result if it has changed, and at every check while a problem is open. The second
-        # condition keeps the number of writes predictable: otherwise that number would depend on
-        # how often the wording of a problem's message changes.
-        if health.problems or result != previous or result.unsent:
-            return sender.save_and_send(state, result, notifications) or previous
+        """Store and return the result with the new alert states and their notifications."""
+        arbiter, fleet_store = self.reconciler.arbiter, self.reconciler.fleet_store
+        cluster_id, now_ms = state.cluster_id, arbiter.clock()
+        alerts, notifications = update_alerts(health, previous.alerts, now_ms)
+        assignments = update_assignments(state, previous.assignments)
+        result = replace(result, alerts=alerts, assignments=assignments)
+        result = enqueue(result, notifications, self._summarize_moves(state, result, previous))
+        if result != previous:
+            fleet_store.save_check(cluster_id, result)
+        entries = []
+        # Each entry gets its own timestamp, which keeps the entries in order.
+        for at_ms, notification in enumerate(notifications, start=now_ms):
+            message = "{message} {details}".format_map(notification.detail)
+            arbiter.telemetry.info(
+                "Problem status changed", rule="problem", cluster=cluster_id, details=message
+            )
+            entries.append(build_standalone_entry(state, at_ms, "problem", message))
+        arbiter.write_history(entries)
+        # A problem's silence ends with the problem, so that it cannot hide the next occurrence.
+        current_keys = {cluster_id, *(f"{cluster_id}/{kind}" for kind in alerts)}
+        if ended := result.silences.keys() - current_keys:
+            with suppress(StoreError):  # The next run tries again.
+                fleet_store.save_silences(cluster_id, dict.fromkeys(ended, 0))
         return result
+
+    def _summarize_moves(
+        self, state: ClusterState, result: CheckResult, previous: CheckResult
+    ) -> list[Notification]:
+        """Return a notification for each floating IP that has moved since the last check."""
+        before = previous.assignments
+        names = [name for name, each in result.assignments.items() if each != before.get(name)]
+        # A first grant is not a move.
+        addresses = [state.addresses[name] for name in names if state.addresses[name].term > 1]
+        history = list(state.outbox)
+        if addresses:
+            with suppress(StoreError):  # An email without the reason is better than a late alert.
+                fleet_store = self.reconciler.fleet_store
+                history += fleet_store.read_history(state.cluster_id, HISTORY_ENTRIES_READ)
+        moves = (
+            build_move_summary(state, ip, before.get(ip.resource), history) for ip in addresses
+        )
+        return [move for move in moves if move]
 
 
 def _rotate_clusters(cluster_ids: frozenset[str], now_ms: int) -> list[str]:

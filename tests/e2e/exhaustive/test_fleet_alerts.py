@@ -1,7 +1,7 @@
 """Tests for alert delivery, including a run of many clusters on a simulated clock.
 
-The shipped arbiter, reconciler and notifier run in this process, and use the table, the bus and
-the topic of the deployed template. tests/unit/reconciler/test_alerts.py tests random problems.
+The shipped arbiter, reconciler, notifier and mailer run in this process, and use the table, the
+bus and the topic of the deployed template.
 """
 
 from __future__ import annotations
@@ -20,14 +20,13 @@ from eip_arbiter.reconciler.loop import Reconciler
 from tests.support import local_arbiter
 from tests.support.alert_receivers import render_payloads
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import LocalArbiter
-from tests.support.local_reconciler import LocalReconciler
-from tests.support.random_problems import (
+from tests.support.injected_problems import (
     KINDS,
     InjectedProblem,
     by_minute,
     list_paging_errors,
 )
+from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.mailbox import Mailbox
 
@@ -68,6 +67,7 @@ def simulate_minute(cluster: Cluster, problem: InjectedProblem | None) -> None:
             changes = dict(node_changes)
             state = changes.pop("pacemaker_state", "online")
             report = build_report(name, **changes)
+            cluster.local.wait_while_reporting(cluster, report.instance_id, 0)
             cluster.local.deliver(
                 replace(report, pacemaker=replace(report.pacemaker, state=state)), 0
             )
@@ -85,65 +85,35 @@ def test_each_problem_pages_and_emails_once_when_opened_and_once_when_resolved(
     aws.events.subscribe(lambda _bus, event: events.append(event))
     arbiter = replace(local.arbiter, notifier=local.build_notifier(aws))
     fleet_store = DynamoDbFleetStore(local.dynamodb, local.settings.table_name)
+    mailer, options = local.build_mailer(aws), local.settings.cli_options
     reconciler = Reconciler(
-        arbiter, Ec2(local.ec2), fleet_store, lambda _: None, local.wait, local.settings.cli_options
+        arbiter, Ec2(local.ec2), fleet_store, lambda _: None, local.wait, mailer, options
     )
     problems = plan_problems([cluster.id for cluster in clusters])
     problems_by_minute, start_ms = by_minute(problems), local.now_ms
     pager_events, heartbeats = [], 0
-    names = {n.instance_id: name for c in clusters for name, n in c.world.nodes.items()}
     for minute in range(1, minutes):
         local.now_ms = start_ms + 60_000 * minute
         for cluster in clusters:
             simulate_minute(cluster, problems_by_minute.get((cluster.id, minute)))
         reconciler.run()
         for sent in (sent for event in events for sent in render_payloads("pager", event)):
-            key = "/".join(names.get(p, p) for p in sent.get("dedup_key", "").split("/")[2:])
+            key = "/".join(sent.get("dedup_key", "").split("/")[-2:])
             pager_events += [(minute, sent["event_action"], key)] if sent else []
             heartbeats += not sent
         events.clear()
     assert len(pager_events) == 2 * sum(bool(alert_key) for alert_key, _, _ in KINDS.values())
     assert list_paging_errors(problems, pager_events) == []
     assert heartbeats == minutes - 1
-    assert len(mailbox.receive()) == len(pager_events)
-
-
-@pytest.mark.parametrize("service", ["sns", "events"])
-def test_opened_and_resolved_events_are_sent_once_when_sns_or_eventbridge_fails(
-    aws: AwsEmulator, local: LocalArbiter, cluster: Cluster, service: str
-) -> None:
-    local.settle_on_n1(cluster)
-    events = list[dict[str, Any]]()
-    aws.events.subscribe(lambda _bus, event: events.append(event))
-    arbiter = replace(local.arbiter, notifier=local.build_notifier(aws))
-    reconciler, key = (
-        replace(LocalReconciler(local, cluster).reconciler, arbiter=arbiter),
-        f"{cluster.id}/eip/down",
-    )
-    for minute in range(9):
-        if minute in (0, 5):
-            aws.faults.set("error", service=service, code="AccessDenied", status=403)
-        if minute in (3, 7):
-            aws.faults.clear()
-        local.deliver(cluster.runs("n1", state="stopped" if minute < 5 else "started"), 60)
-        local.deliver(cluster.stands_by("n2"))
-        reconciler.run()
-    detail_types = [e["detail-type"] for e in events if e["detail"].get("key") == key]
-    assert detail_types == ["Problem Opened", "Problem Resolved"]
-    reconciler.fleet_store.save_silences(cluster.id, {key: 2**42})
-    local.deliver(cluster.runs("n1"), 3_600)
-    reconciler.run()
-    assert not reconciler.fleet_store.read_last_check(cluster.id).silences.get(key), (
-        "a silence must not apply to the next outage"
-    )
+    emails = mailbox.receive()
+    assert len(emails) == len({minute for minute, _, _ in pager_events})
+    assert sum(email.text.count("Runbook: ") for email in emails) == len(pager_events)
 
 
 def test_node_name_in_email_is_not_a_link(aws: AwsEmulator, local: LocalArbiter) -> None:
-    mailbox, notifier = Mailbox(aws), local.build_notifier(aws)
+    mailbox, mailer = Mailbox(aws), local.build_mailer(aws)
     detail = {"message": "www.evil.example cannot take over.", "details": "See www.evil.example."}
-    notifier.enqueue(
-        Notification(ADDRESS_MOVED, {**detail, "cluster_id": "web", "runbook": "x", "at_ms": 0})
-    )
-    assert notifier.flush()
+    move = Notification(ADDRESS_MOVED, {**detail, "cluster_id": "web", "runbook": "x", "at_ms": 0})
+    assert mailer.send({"web": [move]}, [])
     (email,) = mailbox.receive()
     assert email.subject == "www[.]evil[.]example cannot take over."

@@ -1,0 +1,163 @@
+"""The health of one floating IP, which summarizes the evidence about its service and its nodes."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import cached_property
+
+from eip_contract.service import DISABLED, RESTARTED, RUNNING, UNMANAGED
+
+from eip_arbiter.decision.context import RuleContext
+from eip_arbiter.decision.models import Node
+from eip_arbiter.health import outages, readiness
+from eip_arbiter.health.models import Ec2Findings
+from eip_arbiter.health.outages import Outage
+from eip_arbiter.health.serving import (
+    Observation,
+    find_node_with_ip,
+    is_disabled,
+    is_resource_deleted,
+    list_service_resources,
+    observe_service,
+)
+from eip_arbiter.text import sanitize
+
+SWITCHOVER_MS = 120_000
+"""How long an interruption by an operator's request is planned work, and not an outage."""
+
+
+@dataclass(frozen=True)
+class AddressHealth:
+    """The health of one floating IP at one point in time.
+
+    Attributes:
+        context: The floating IP, the state of its cluster and the current time.
+        findings: The results of the last periodic check of the IP in EC2.
+        had_outage: Whether an open DOWN alert has reported an outage of this IP.
+    """
+
+    context: RuleContext
+    findings: Ec2Findings
+    had_outage: bool = False
+
+    @cached_property
+    def readiness(self) -> readiness.Readiness:
+        """Return whether a standby node is ready to take over the IP."""
+        return readiness.check_readiness(self.context, self.findings)
+
+    @cached_property
+    def observation(self) -> Observation:
+        """Return the state of the service on the node that has the IP."""
+        node = find_node_with_ip(self.context)
+        return observe_service(self.context, node) if node else Observation()
+
+    @cached_property
+    def interruption(self) -> Outage | None:
+        """Return why the current reports show the IP as not served, even if that is intended."""
+        return outages.find_outage(self.context, self.findings)
+
+    @property
+    def serving(self) -> str:
+        """Return "yes", "no" or "unknown", as `health.serving` defines them."""
+        if self.interruption:
+            return "no" if self.interruption.is_confirmed else "unknown"
+        return {RUNNING: "yes", DISABLED: "no"}.get(self.observation.state, "unknown")
+
+    @property
+    def unknown_reason(self) -> str:
+        """Return which evidence is missing. This applies only if `serving` is "unknown"."""
+        context, observed = self.context, self.observation
+        node = find_node_with_ip(context)
+        if node is None:
+            return f"{context.address.ip} is on no member of the cluster"
+        name = observed.resource or context.address.resource
+        if observed.state == RESTARTED:
+            return f"{name} was restarted on {node.name}, and no monitor has checked it yet"
+        if observed.state == UNMANAGED:
+            return f"{name} is unmanaged in Pacemaker"
+        reason = readiness.offline_reason(context, node) or f"does not report the state of {name}"
+        return f"{node.name} {reason}"
+
+    @property
+    def service_resources(self) -> tuple[str, ...]:
+        """Return the names of the service's resources, as far as they are known."""
+        return list_service_resources(self.context) or (self.context.address.resource,)
+
+    @cached_property
+    def outage(self) -> Outage | None:
+        """Return the outage that makes the cluster DOWN, or None.
+
+        An interruption is not an outage if an operator has asked for it. Once it has been alerted,
+        it lasts until the service is seen running, or until an operator takes it out of use.
+        """
+        if self.out_of_use_reason or self._is_in_switchover:
+            return None
+        if self.had_outage and not self.interruption and self.serving == "unknown":
+            return Outage(self.unknown_reason, 0, is_confirmed=False)
+        return self.interruption
+
+    @property
+    def _is_in_switchover(self) -> bool:
+        """Return True if the service was running until an operator's recent request moved it."""
+        request, interruption = self.context.request_address.request, self.interruption
+        if not (request and interruption) or request.is_failback or self.had_outage:
+            return False
+        is_earlier = 0 < interruption.since_ms < request.issued_at_ms
+        return not is_earlier and self.context.now_ms - request.issued_at_ms < SWITCHOVER_MS
+
+    @cached_property
+    def disabled_resource(self) -> str | None:
+        """Return the name of a resource of the service that an operator has stopped, or None."""
+        if self.observation.state == DISABLED and not self.interruption:
+            return self.observation.resource or "a resource of the service"
+        return self.context.address.resource if self.is_stopped_on_purpose else None
+
+    @property
+    def out_of_use_reason(self) -> str | None:
+        """Return how an operator has taken the service out of use, or None if it should run."""
+        if self.serving == "yes":
+            return None
+        if self.disabled_resource:
+            return f"{self.disabled_resource} was disabled in Pacemaker"
+        if is_resource_deleted(self.context) and not self.interruption:
+            return f"{self.context.address.resource} was deleted from Pacemaker"
+        return None
+
+    @property
+    def is_stopped_on_purpose(self) -> bool:
+        """Return True if the IP's resource is stopped because its service is disabled."""
+        return self.serving != "yes" and is_disabled(self.context)
+
+    def describe_role(self, node: Node) -> str:
+        """Return a node's role in this IP's service, for display.
+
+        The role is "active" for a node that runs the whole service, and "standby" for a node that
+        could take over. Other nodes are "not reporting", "not ready", "not serving" their IP,
+        "running without IP" or in "standby mode", or have a state and a resource as their role, as
+        in "failed: nginx" or "starting: eip".
+        """
+        context, reported = self.context, readiness.get_reported_resource(self.context, node)
+        if node.report is None or readiness.unreachable_reason(context, node):
+            return "not reporting"
+        observed = observe_service(context, node)
+        if observed.state == RUNNING:
+            return "active" if node is find_node_with_ip(context) else "running without IP"
+        if failed := readiness.get_current_failure(context, node):
+            return sanitize(f"failed: {failed}")
+        if self.is_stopped_on_purpose:
+            observed = Observation(DISABLED, self.disabled_resource or "")
+        if observed.state == DISABLED or reported.state in ("started", "starting", "failed"):
+            return f"{observed.state}: {observed.resource or context.address.resource}"
+        if readiness.not_ready_reason(context, node, self.findings):
+            return "standby mode" if node.report.pacemaker_state == "standby" else "not ready"
+        return "not serving" if node is context.holder else "standby"
+
+    @property
+    def failover(self) -> str:
+        """Return whether a standby node is ready to take over: "yes", "no" or "unknown"."""
+        if self.outage or self.interruption:
+            return "no"
+        # `could_run` is unreliable while an operator's failover request is moving the service.
+        if self.context.request_address.request:
+            return "unknown"
+        return self.readiness.verdict

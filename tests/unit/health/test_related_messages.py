@@ -1,0 +1,32 @@
+"""Facts about nodes that appear outside of the table of problems."""
+
+from __future__ import annotations
+
+import pytest
+from eip_arbiter.api.move_warnings import list_power_off_warnings
+from eip_arbiter.arbitration.notifications import build_move_notification
+from eip_contract.report import parse_report
+
+from tests.support.builders import N2, address, node_report, snapshot, with_ec2_state
+from tests.unit.health.test_problems import DEAD_N1, LOST_N1, assess, n1, n2
+
+
+@pytest.mark.parametrize(
+    ("ec2_state", "warns"),
+    [("", True), ("stopping", True), ("stopped", False), ("terminated", False)],
+)
+def test_failover_has_a_warning_unless_the_old_node_is_off(ec2_state: str, warns: bool) -> None:
+    cluster = assess(with_ec2_state(ec2_state, DEAD_N1) if ec2_state else DEAD_N1, n2(**LOST_N1))
+    assert bool(list_power_off_warnings(cluster.addresses[0].context)) is warns
+
+
+def test_resumed_move_names_the_fault_of_the_previous_node() -> None:
+    previous = n1(state="stopped", pacemaker_state="standby")
+    state = snapshot(previous, n2())
+    moved = build_move_notification(state, address(holder=N2), previous.interface_id, "")
+    assert moved.detail["details"] == "Reason: n1 is in standby mode (move delayed)."
+
+
+def test_invalid_fencing_entry_does_not_drop_the_report() -> None:
+    report = node_report(fencing={"n2": "failed", "n3": "newer", "a; b": "failed", "n4": []})
+    assert parse_report(report.to_detail()).fencing == {"n2": "failed"}
