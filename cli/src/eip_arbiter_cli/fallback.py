@@ -17,7 +17,6 @@ from typing import Any
 
 from eip_arbiter_cli.account import (
     TAG_CLUSTER,
-    TAG_PREFIX,
     Account,
     Ec2Object,
     PreconditionError,
@@ -25,12 +24,8 @@ from eip_arbiter_cli.account import (
     get_tags,
 )
 from eip_arbiter_cli.client import AccessDeniedError, CommandError
+from eip_arbiter_cli.fallback_policy import POLICY_PREFIX, build_policy, get_policy_name
 
-TAG_INSTANCE_ARN = f"{TAG_PREFIX}instance-arn"
-"""On an instance and its network interface: the ARN of the instance, which IAM compares with the
-caller's."""
-_POLICY_PREFIX = "eip-arbiter-fallback-"
-"""The start of the name of every cluster's fallback policy."""
 _ROUTE_RISK = (
     "IAM cannot limit a route's destination or target, so the fallback lets every instance with "
     "the nodes' role change any route in {tables}, including a default route."
@@ -41,50 +36,6 @@ _SHARING_RISK = (
     "the fallback for an overlay IP, the nodes of both can change its route tables. "
     "To prevent this, give each cluster its own role."
 )
-
-
-def get_policy_name(region: str, cluster: str) -> str:
-    """Return the name of a cluster's inline policy. It has the region because roles are global."""
-    return f"{_POLICY_PREFIX}{region}-{cluster}"
-
-
-def build_policy(
-    arn_prefix: str, cluster: str, allocation_ids: Collection[str], table_ids: Collection[str]
-) -> dict[str, Any]:
-    """Return the IAM policy document that lets a cluster's nodes move its floating IPs.
-
-    Args:
-        arn_prefix: The start of the EC2 ARNs, such as "arn:aws:ec2:eu-central-1:123456789012".
-        cluster: The name of the cluster.
-        allocation_ids: The cluster's Elastic IPs, which a node may associate only with itself.
-        table_ids: The route tables of the cluster's overlay IPs. A node may replace any of their
-            routes, because IAM has no condition key for a route's destination or target.
-    """
-    reads = ["ec2:DescribeAddresses", "ec2:DescribeInstances", "ec2:DescribeRouteTables"]
-    statements: list[dict[str, Any]] = [{"Effect": "Allow", "Action": reads, "Resource": "*"}]
-    if allocation_ids:
-        in_cluster = {f"aws:ResourceTag/{TAG_CLUSTER}": cluster}
-        is_caller = {f"aws:ResourceTag/{TAG_INSTANCE_ARN}": "${ec2:SourceInstanceARN}"}
-        # EC2 authorizes the address and the target separately. The IDs keep a new tag from adding
-        # an address, and the tag ends the permission when an address leaves the cluster.
-        statements += [
-            {
-                "Effect": "Allow",
-                "Action": "ec2:AssociateAddress",
-                "Resource": [f"{arn_prefix}:elastic-ip/{item}" for item in sorted(allocation_ids)],
-                "Condition": {"StringEquals": in_cluster},
-            },
-            {
-                "Effect": "Allow",
-                "Action": "ec2:AssociateAddress",
-                "Resource": [f"{arn_prefix}:instance/*", f"{arn_prefix}:network-interface/*"],
-                "Condition": {"StringEquals": in_cluster | is_caller},
-            },
-        ]
-    if table_ids:
-        tables = [f"{arn_prefix}:route-table/{item}" for item in sorted(table_ids)]
-        statements.append({"Effect": "Allow", "Action": "ec2:ReplaceRoute", "Resource": tables})
-    return {"Version": "2012-10-17", "Statement": statements}
 
 
 @dataclass(frozen=True)
@@ -256,7 +207,7 @@ def _get_own_policy_name(account: Account) -> str:
 def _list_policies(account: Account, role: str) -> list[str]:
     """Return the names of the fallback policies of all clusters on a role."""
     names = account.call("iam", "list_role_policies", RoleName=role).get("PolicyNames", [])
-    return [name for name in names if name.startswith(_POLICY_PREFIX)]
+    return [name for name in names if name.startswith(POLICY_PREFIX)]
 
 
 def _read_policy(account: Account, role: str) -> Mapping[str, Any]:

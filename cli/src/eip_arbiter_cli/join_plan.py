@@ -31,7 +31,8 @@ from eip_arbiter_cli.account import (
     validate_tag,
 )
 from eip_arbiter_cli.client import AccessDeniedError, CommandError, ExitCode
-from eip_arbiter_cli.fallback import TAG_INSTANCE_ARN, FallbackPlanner
+from eip_arbiter_cli.fallback import FallbackPlanner
+from eip_arbiter_cli.fallback_policy import TAG_INSTANCE_ARN
 from eip_arbiter_cli.network import check_aws_access, check_client_path, check_ec2_access
 from eip_arbiter_cli.private_ips import (
     advise_assigning,

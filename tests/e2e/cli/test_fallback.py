@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 from eip_arbiter_cli.client import ExitCode
-from eip_arbiter_cli.fallback import build_policy, get_policy_name
+from eip_arbiter_cli.fallback_policy import build_policy, get_policy_name
 from eip_arbiter_cli.network import check_ec2_access
 
 from tests import ROOT

@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 import yaml
 from eip_agent import __version__
-from eip_arbiter_cli import fallback
+from eip_arbiter_cli import fallback_policy
 
 from tests import ROOT
 from tests.e2e.deploy.emulator import REGION, Emulator, remove_unsupported_alarms, start_ministack
@@ -268,7 +268,7 @@ def test_terraform_deploys_stack_and_tags_cluster(aws: Emulator, tmp_path: Path)
     assert tags == {
         *((resource_id, "eip-arbiter:cluster", "web") for resource_id in [*ids, primary, address]),
         *(
-            (resource_id, fallback.TAG_INSTANCE_ARN, f"{arn_prefix}:instance/{instance_id}")
+            (resource_id, fallback_policy.TAG_INSTANCE_ARN, f"{arn_prefix}:instance/{instance_id}")
             for instance_id, interface_id in ((ids[0], primary), (ids[1], ids[2]))
             for resource_id in (instance_id, interface_id)
         ),
@@ -278,8 +278,8 @@ def test_terraform_deploys_stack_and_tags_cluster(aws: Emulator, tmp_path: Path)
     }
     (attached,) = iam.list_attached_role_policies(RoleName="my-node-role")["AttachedPolicies"]
     assert attached["PolicyArn"] == aws.get_outputs("eip-arbiter")["NodePolicyArn"]
-    name = fallback.get_policy_name(REGION, "web")
+    name = fallback_policy.get_policy_name(REGION, "web")
     policy = iam.get_role_policy(RoleName="my-node-role", PolicyName=name)["PolicyDocument"]
-    assert policy == fallback.build_policy(arn_prefix, "web", [address], [])
+    assert policy == fallback_policy.build_policy(arn_prefix, "web", [address], [])
     assert "No changes" in terraform.run("plan"), "a second run changes nothing"
     terraform.run("destroy", "-auto-approve")

@@ -15,7 +15,7 @@ import hcl2
 import pytest
 from eip_agent import __version__
 from eip_arbiter.aws import routes, tags
-from eip_arbiter_cli import account, fallback
+from eip_arbiter_cli import account, fallback_policy
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 
 from tests import ROOT
@@ -99,13 +99,13 @@ def test_join_terraform_and_reference_use_the_same_tags_as_the_arbiter() -> None
     assert list_option_tags("addresses") == ADDRESS_TAGS
     used = {v for m in (tags, routes) for name, v in vars(m).items() if name.startswith("TAG_")}
     used |= {routes.ROUTE_TAG_PREFIX, tags.PRIVATE_IP_TAG_PREFIX}
-    used.add(fallback.TAG_INSTANCE_ARN)  # Only IAM reads this tag.
+    used.add(fallback_policy.TAG_INSTANCE_ARN)  # Only IAM reads this tag.
     key = "(eip-arbiter:[a-z-]+:?)"
     terraform_tags = set(re.findall(f'"{key}', read_module("cluster")))
     assert terraform_tags | INSTANCE_TAGS | ADDRESS_TAGS == used
     reference = (ROOT / "docs/reference/configuration.md").read_text()
     assert set(re.findall(rf"^\| `{key}", reference, re.MULTILINE)) == used
-    constants = (*vars(account).values(), *vars(fallback).values())
+    constants = (*vars(account).values(), *vars(fallback_policy).values())
     join_tags = {v for v in constants if isinstance(v, str) and re.fullmatch(key, v)}
     assert terraform_tags <= join_tags <= used
 
@@ -217,9 +217,12 @@ def test_fallback_has_the_same_policy_and_default_as_join(terraform: Terraform) 
         for change in planned["resource_changes"]
         if change["type"] == "aws_iam_role_policy" and (after := change["change"]["after"])
     }
-    policy_name = fallback.get_policy_name(REGION, "web")
+    policy_name = fallback_policy.get_policy_name(REGION, "web")
     for name, (_, ids) in cases.items():
-        policy = ids and (policy_name, fallback.build_policy(f"arn:aws:ec2:{REGION}:", "web", *ids))
+        policy = ids and (
+            policy_name,
+            fallback_policy.build_policy(f"arn:aws:ec2:{REGION}:", "web", *ids),
+        )
         assert policies.get(f"module.{name}") == policy
         settings = planned["output_changes"][name]["after"]
         assert f"fallback = {'on' if ids else 'off'}\n" in settings

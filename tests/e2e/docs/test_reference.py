@@ -9,7 +9,7 @@ from types import ModuleType
 import pytest
 from eip_agent.config import Settings
 from eip_arbiter.aws import routes, tags
-from eip_arbiter_cli.fallback import TAG_INSTANCE_ARN
+from eip_arbiter_cli.fallback_policy import TAG_INSTANCE_ARN
 
 from tools.docs import api, configuration
 from tools.docs.__main__ import REFERENCES

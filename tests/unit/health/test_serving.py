@@ -106,6 +106,11 @@ def test_unfinished_move_is_a_confirmed_outage_unless_the_previous_node_might_se
     assert (cluster.severity, cluster.addresses[0].serving) == ("critical", serving)
 
 
+def test_unfinished_check_of_an_overlay_ip_is_no_confirmed_outage() -> None:
+    check = {"phase": Phase.MOVING, "private_ip_index": None, "interface_id": n1().interface_id}
+    assert assess(at=check).is_unconfirmed
+
+
 def test_hanging_stop_is_alerted_once_and_resolved_only_after_the_start() -> None:
     incident = Incident()
     incident.run(200, n1(service=nginx("stopping")), n2())

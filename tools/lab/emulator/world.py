@@ -13,7 +13,7 @@ import threading
 from ipaddress import IPv4Address
 from typing import TYPE_CHECKING, Any
 
-from eip_arbiter_cli import fallback
+from eip_arbiter_cli import fallback_policy
 
 from tools.lab.emulator import overlays as routes
 from tools.lab.emulator.connectivity import NO_LAG, AutoAssignedIps, Layout
@@ -198,21 +198,21 @@ class World:
         for node in self.nodes.values():
             self._ec2.create_tags(
                 Resources=[node.instance_id, node.interface_id],
-                Tags=_format_tags({fallback.TAG_INSTANCE_ARN: node.arn}),
+                Tags=_format_tags({fallback_policy.TAG_INSTANCE_ARN: node.arn}),
             )
-        policy = fallback.build_policy(
+        policy = fallback_policy.build_policy(
             f"arn:aws:ec2:{self._aws.region}:{self._aws.account_id}",
             self.cluster_id,
             [address.allocation_id for address in self.addresses.values()],
             {table for overlay in self.overlays.values() for table in overlay.tables},
         )
-        self._put_policy(fallback.get_policy_name(self._aws.region, self.cluster_id), policy)
+        self._put_policy(fallback_policy.get_policy_name(self._aws.region, self.cluster_id), policy)
 
     def revoke_fallback(self) -> None:
         """Delete the fallback's policy from the nodes' role, if the role has it."""
         self._has_fallback = False
         iam = self._aws.client("iam", "lab")
-        name = fallback.get_policy_name(self._aws.region, self.cluster_id)
+        name = fallback_policy.get_policy_name(self._aws.region, self.cluster_id)
         with contextlib.suppress(iam.exceptions.NoSuchEntityException):
             iam.delete_role_policy(RoleName=self.role, PolicyName=name)
 

@@ -174,7 +174,10 @@ def _find_address_outage(context: RuleContext, findings: Ec2Findings) -> Outage 
         reason = f"EC2 {failure} {ip} to {holder_name}{suffix}"
         if previous := _find_serving_previous_node(context):
             reason += f", but {previous.name} might still be serving clients"
-        return Outage(reason, address.changed_at_ms, is_confirmed=previous is None)
+        # A check of an IP's location is also a move, and the IP might never have left the holder.
+        was_on_holder = context.holder and context.holder.interface_id == address.interface_id
+        might_be_served = previous or (was_on_holder and metadata_ips is None)
+        return Outage(reason, address.changed_at_ms, is_confirmed=not might_be_served)
     reason = f"{ip} was moved away from {holder_name} outside the arbiter"
     if is_misplaced:
         age = format_age(context.now_ms - findings.at_ms)
