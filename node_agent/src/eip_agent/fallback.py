@@ -211,7 +211,7 @@ def _with_state(snapshot: Snapshot, name: str, state: FallbackState) -> Snapshot
 
 
 def observe(previous: Snapshot, snapshot: Snapshot) -> Snapshot:
-    """Return the snapshot with the rule's inputs brought up to date after any change."""
+    """Return the snapshot with its `fallback` and `saved` fields updated after any change."""
     if not snapshot.settings.has_fallback:
         return snapshot
     states = {name: _observe_address(previous, snapshot, name) for name in snapshot.addresses}

@@ -1,4 +1,4 @@
-"""Facts about nodes that appear outside of the table of problems."""
+"""Tests of the power-off warning, the reason for a delayed move, and invalid fencing entries."""
 
 from __future__ import annotations
 

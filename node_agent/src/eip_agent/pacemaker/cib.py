@@ -116,7 +116,7 @@ class Configuration:
         return ips_by_primitive
 
     def find_monitor_seconds(self, part: str) -> float:
-        """Return how soon a recurring monitor has a result for a serving part, or 0 if none runs.
+        """Return the seconds that a monitor can take to detect a part's failure, or 0 without one.
 
         That is the interval plus the timeout, because a monitor can hang on a broken resource.
         A promoted instance is checked only by monitors that name its role.

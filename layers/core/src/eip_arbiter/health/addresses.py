@@ -98,7 +98,7 @@ class AddressHealth:
 
     @property
     def _is_in_switchover(self) -> bool:
-        """Return True if the service was running until an operator's recent request moved it."""
+        """Return True if a failover request under `SWITCHOVER_MS` old caused the interruption."""
         request, interruption = self.context.request_address.request, self.interruption
         if not (request and interruption) or request.is_failback or self.had_outage:
             return False
