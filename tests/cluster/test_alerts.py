@@ -163,6 +163,38 @@ def test_down_opens_during_crash_loop_with_slow_monitor(cluster: Cluster) -> Non
     observe_with_reconciler(cluster, 2 * CRASH_LOOP_MONITOR_SECONDS + MARGIN_SECONDS)
 
 
+def crash_until_down_opens(cluster: Cluster, mailbox: Mailbox) -> None:
+    """Kill the service after each start. When this returns, the service has just been killed."""
+    cluster.run("crm_resource --resource app --meta -p migration-threshold -v INFINITY")
+    while True:
+        cluster.wait(cluster.list_service_nodes, "the service runs")
+        cluster.wait_until_idle()
+        has_email = any(email.subject.startswith("DOWN") for email in mailbox.receive())
+        cluster.service.crash(cluster.active)
+        if has_email:
+            return
+        cluster.observe(2)
+        cluster.run_reconciler()
+
+
+@scenario("two-ips", downtime_seconds=120, restarts=10, down_alerts=1)
+def test_down_opens_during_crash_loop_next_to_disabled_resource(cluster: Cluster) -> None:
+    cluster.run("pcs resource create backup ocf:pacemaker:Dummy --group service --disabled")
+    crash_until_down_opens(cluster, Mailbox(cluster.aws))
+    cluster.run("pcs resource delete backup")
+
+
+@scenario("two-ips", downtime_seconds=180, restarts=10, down_alerts=1)
+def test_down_stays_open_if_crash_loop_enters_maintenance_mode(cluster: Cluster) -> None:
+    """No monitor runs in maintenance mode, so Pacemaker shows the dead service as started."""
+    # With this monitor, a restarted resource would normally count as recovered after 30 s.
+    cluster.run("pcs resource update app op monitor interval=10s timeout=15s")
+    crash_until_down_opens(cluster, Mailbox(cluster.aws))
+    cluster.run("crm_resource --resource service --meta -p maintenance -v true")
+    assert set(observe_with_reconciler(cluster, 60)) == {"down"}
+    cluster.run("crm_resource --resource service --meta -d maintenance")
+
+
 # An operator who runs every suggested command while Pacemaker fences a node
 
 

@@ -55,23 +55,16 @@ def test_service_fails_over_while_arbiter_is_down(cluster: Cluster, aws_service:
 
 
 @each_outage
+@pytest.mark.parametrize("fault", ["planned-stop", "reboot"])
 @scenario("web", downtime_seconds=26, **ONE_MOVE_WITHOUT_DOWN)
 @scenario("overlay", downtime_seconds=40, **ONE_MOVE_WITHOUT_DOWN)
 @scenario("postgres", downtime_seconds=36, **ONE_MOVE_WITHOUT_DOWN)
-def test_ip_follows_planned_stop_while_arbiter_is_down(cluster: Cluster, aws_service: str) -> None:
+def test_ip_follows_shutdown_while_arbiter_is_down(
+    cluster: Cluster, aws_service: str, fault: str
+) -> None:
     cluster.fail_aws_service(aws_service)
-    cluster.stop_corosync(cluster.active)
-    cluster.wait_until_served(cluster.standby)
-    expect_adoption(cluster, cluster.standby)
-
-
-@each_outage
-@scenario("web", downtime_seconds=26, **ONE_MOVE_WITHOUT_DOWN)
-@scenario("overlay", downtime_seconds=40, **ONE_MOVE_WITHOUT_DOWN)
-@scenario("postgres", downtime_seconds=36, **ONE_MOVE_WITHOUT_DOWN)
-def test_ip_follows_reboot_while_arbiter_is_down(cluster: Cluster, aws_service: str) -> None:
-    cluster.fail_aws_service(aws_service)
-    reboot(cluster, cluster.active)
+    shut_down = reboot if fault == "reboot" else Cluster.stop_corosync
+    shut_down(cluster, cluster.active)
     cluster.wait_until_served(cluster.standby)
     expect_adoption(cluster, cluster.standby)
 
@@ -173,3 +166,48 @@ def test_arbiter_adopts_move_during_partition(cluster: Cluster, aws_service: str
     expect_adoption(cluster, cluster.standby)
     with cluster.expect_no_gap():
         merge(cluster)
+
+
+@scenario("clone", restarts=1, down_alerts=0)
+def test_node_without_quorum_leaves_ip_of_clone_alone(cluster: Cluster) -> None:
+    """The node runs the clone for a few more seconds, and it no longer sees the active node."""
+    cluster.fail_aws_service("dynamodb")
+    cluster.observe()
+    cluster.partition(cluster.standby)
+    cluster.wait(lambda: not cluster.service.is_active(cluster.standby), "the minority stops")
+    cluster.observe(10)
+    cluster.restore_aws()
+    cluster.rejoin()
+
+
+@scenario("overlay", downtime_seconds=55, moves=2, restarts=2, down_alerts=0)
+def test_route_returns_if_node_dies_before_it_reports_its_move(cluster: Cluster) -> None:
+    """The arbiter never learns that the route has left the node that it considers active."""
+    cluster.fail_aws_service("dynamodb")
+    cluster.set_standby_mode(cluster.active, "on")
+    cluster.wait_until_served(cluster.standby)
+    cluster.set_standby_mode(cluster.active, "off")
+    cluster.observe(10)
+    cluster.power_off(cluster.standby)
+    cluster.observe(1)
+    cluster.restore_aws()
+    # The reconciler would also repair the route, but its next run can be a minute away.
+    cluster.aws.faults.set("error", principal="Reconciler", service="ec2", status=503)
+    cluster.wait_until_served(cluster.active)
+    cluster.restore_aws()
+
+
+@scenario("web", restarts=1, down_alerts=0)
+def test_isolated_standby_node_waits_for_arbiter_when_its_network_returns(cluster: Cluster) -> None:
+    """The node's first call that succeeds goes to EC2, and not to the arbiter."""
+    principal = cluster.world.nodes[cluster.standby].principal
+    cluster.block_aws(cluster.standby)
+    partition_until_cluster_reacts(cluster)
+    cluster.observe(10)
+    for service in ("lambda", "events", "dynamodb"):
+        cluster.aws.faults.set("refuse", principal=principal, service=service)
+    lookup = cluster.aws.faults.set("slow", principal=principal, service="ec2", seconds=0)
+    cluster.machines.restore_aws(cluster.standby)
+    cluster.wait(lambda: lookup.hits, "the standby node looks up the IP")
+    cluster.restore_aws()
+    merge(cluster)

@@ -280,12 +280,14 @@ class Cluster:
     def _is_ready(self) -> bool:
         active = self.client.get_serving_node()
         others = [node for node in self.nodes if node != active]
+        # The CLI cannot switch over a service that already runs on the target.
+        targets = others if self.has_arbiter and not self.service.runs_on_all_nodes else []
         return (
-            self.list_service_nodes() == [active]
+            self.has_expected_instances(active)
             and all(map(self.service.is_ready, others))
             and self.pacemaker.is_idle()
             and (not self.has_arbiter or self.read_status().get("state") == "ok")
-            and (not self.has_arbiter or all(map(self._would_switch_over, others)))
+            and all(map(self._would_switch_over, targets))
         )
 
     def _would_switch_over(self, target: str) -> bool:
@@ -313,6 +315,11 @@ class Cluster:
     def list_service_nodes(self) -> list[str]:
         """Return the nodes on which the service is active, with or without the IP."""
         return list(filter(self.service.is_active, self.nodes))
+
+    def has_expected_instances(self, active: str | None) -> bool:
+        """Return True if only `active` runs the service, or if every running node runs a clone."""
+        expected = self.machines.powered_nodes if self.service.runs_on_all_nodes else [active]
+        return set(self.list_service_nodes()) == set(expected)
 
     def find_missing_writes(self, node: str) -> list[int] | None:
         """Return the acknowledged writes that a node lacks, or None without a database."""

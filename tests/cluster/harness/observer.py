@@ -75,7 +75,7 @@ def _wait_for_single_instance(cluster: Cluster) -> None:
     def has_single_instance() -> bool:
         node = cluster.client.get_serving_node()
         holders = set(map(cluster.world.holder, cluster.world.resources))
-        return cluster.list_service_nodes() == [node] and holders == {node}
+        return cluster.has_expected_instances(node) and holders == {node}
 
     cluster.wait_until_served()
     cluster.wait(has_single_instance, "one node has all IPs, and only that node runs the service")

@@ -17,7 +17,7 @@ from tests.cluster.harness.scenario import Case
 from tests.cluster.harness.services.base import Service
 from tests.cluster.harness.services.postgres import BIN_DIR, Postgres
 from tests.cluster.harness.services.redis import Redis
-from tests.cluster.harness.services.web import Nginx, SlowService, UnmanagedNginx
+from tests.cluster.harness.services.web import ClonedNginx, Nginx, SlowService, UnmanagedNginx
 from tests.cluster.harness.stock_agents import STOCK_AGENTS
 from tools.lab.cluster.network import AWS_INTERFACE
 from tools.lab.deployment import OVERLAY_IP
@@ -149,6 +149,12 @@ VARIANTS: Mapping[str, Variant] = {
             "constraint colocation add service with Promoted db-clone",
             "constraint order promote db-clone then start service",
         ],
+    ),
+    "clone": Variant(
+        ClonedNginx,
+        size=3,
+        properties={"no-quorum-policy": "stop"},
+        followed_resource="nginx-clone",
     ),
     "two-ips": replace(
         _SLOW_GROUP,

@@ -26,11 +26,13 @@ class Service(abc.ABC):
         resource: The ID of the primitive resource.
         top_resource: The ID of its group or clone, or of the primitive if it has neither.
         is_promotable: True if only the promoted instance of a clone serves clients.
+        runs_on_all_nodes: True for a clone whose instances can all serve clients.
     """
 
     resource: str
     top_resource: str
     is_promotable = False
+    runs_on_all_nodes = False
 
     def __init__(self, environment: Environment) -> None:
         self.environment = environment

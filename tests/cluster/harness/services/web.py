@@ -78,14 +78,22 @@ class Nginx(_WebService):
     top_resource = "website"
 
     def install(self) -> None:
-        """Configure nginx and create its group."""
+        """Configure nginx, and create its resource in a group or in a clone."""
+        parent = "clone" if self.runs_on_all_nodes else f"--group {self.top_resource}"
         self.cluster.install("/etc/nginx/nginx.conf", _NGINX_CONFIG)
         self.cluster.shell(
             "n1",
             f"pcs resource create {self.resource} ocf:heartbeat:nginx"
             " configfile=/etc/nginx/nginx.conf op monitor interval=10s timeout=30s"
-            f" --group {self.top_resource}",
+            f" {parent}",
         )
+
+
+class ClonedNginx(Nginx):
+    """nginx as a clone, so that the IP may be on any node."""
+
+    top_resource = "nginx-clone"
+    runs_on_all_nodes = True
 
 
 class UnmanagedNginx(_WebService):
