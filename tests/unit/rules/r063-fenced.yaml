@@ -56,3 +56,22 @@
   changes: {confirmed: [n1], joining: [n2]}
   expect: {rule: R072, kind: update}
   message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+
+- name: request-target-awaits-fencing
+  description: An operator has requested n1, and each node is still trying to fence the other.
+  nodes:
+    n1: {next_within: 250 ms, resources: {eip: started for 60 s}, awaiting: [eip],
+         lost: {n2: 9 s}, challenging_for: 9 s, fencing: {n2: failed}}
+    n2: {next_within: 1 s, resources: {eip: started for 8 s}, lost: {n1: 9 s},
+         challenging_for: 9 s, fencing: {n1: pending}}
+  addresses: {eip: {holder: n2, request: {target: n1}}}
+  expect: {rule: R020, kind: grant, to: n1}
+  message: "n1 gets 203.0.113.10 (eip): an operator requested it (request ops-1)"
+
+- name: request-target-was-fenced
+  description: A grant would make the IP move back and forth until the request times out.
+  extends: request-target-awaits-fencing
+  changes: {nodes.n2.fencing.n1: down}
+  near_miss_of: R020
+  expect: {rule: R072, kind: update}
+  message: "n2 keeps 203.0.113.10 (eip): it is still reporting, so n1's claim is a split-brain and is refused"

@@ -326,19 +326,18 @@ class RuleContext:
         is_silence_known = is_challenging or liveness.can_reach(witness, holder)
         return is_silence_known and self.is_holder_silent(witness)
 
-    def has_fenced_holder(self, claimant: Node) -> bool:
-        """Return True if both nodes' reports show that the claimant has won the race to fence.
+    def has_fenced(self, winner: Node | None, loser: Node | None) -> bool:
+        """Return True if both nodes' reports show that `winner` has won the race to fence `loser`.
 
-        The claimant shows the holder as offline and clean, while the holder is still trying to
-        fence the claimant. The holder's part excludes mutual fencing, in which the IP would move
-        back and forth, and a false report by a claimant that the holder can still reach.
+        The winner shows the loser as offline and clean, while the loser is still trying to fence
+        the winner. The loser's part excludes mutual fencing, in which the IP would move back and
+        forth, and a false report by a node that the loser can still reach.
         """
-        report, holder_report = claimant.report, self._holder_report
-        if not report or not holder_report or self._is_joining(claimant):
+        if not (winner and winner.report and loser and loser.report) or self._is_joining(winner):
             return False
         return (
-            report.fencing.get(holder_report.node_name) == DOWN
-            and holder_report.fencing.get(report.node_name) in UNCLEAN_STATES
+            winner.report.fencing.get(loser.name) == DOWN
+            and loser.report.fencing.get(winner.name) in UNCLEAN_STATES
         )
 
     def is_in_split_brain(self, claimant: Node) -> bool:

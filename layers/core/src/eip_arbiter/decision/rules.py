@@ -112,6 +112,8 @@ def r020_failover_request(context: RuleContext) -> Decision | None:
     # end, because two concurrent EC2 calls could complete in either order.
     if target is None or context.is_moving_before_deadline:
         return None
+    if context.has_fenced(context.holder, target):  # R063 would immediately move the IP back.
+        return None
     reason = f"an operator requested it (request {request.id})"
     grant = _build_grant(context, "R020", target, reason)
     return replace(grant, read_set=read_set, facts=replace(grant.facts, request_id=request.id))
@@ -231,7 +233,7 @@ def r063_fenced(context: RuleContext) -> Decision | None:
     claiming the IP.
     """
     claimant = context.best_claimant
-    if claimant is None or not context.has_fenced_holder(claimant):
+    if claimant is None or not context.has_fenced(claimant, context.holder):
         return None
     return _build_grant(context, "R063", claimant, f"Pacemaker has fenced {_holder_name(context)}")
 
