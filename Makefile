@@ -4,7 +4,7 @@ VENV := .venv
 PY := $(VENV)/bin/python
 REQUIREMENTS := tools/requirements
 PIP_INSTALL := -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes -r
-SHIPPED := layers/contract/src layers/core/src node_agent/src cli/src
+SHIPPED := layers/contract/python layers/core/python node_agent/src cli/src
 HANDLERS := $(wildcard functions/*/handler.py)
 
 # The fast tests need neither root nor Pacemaker.
@@ -26,11 +26,11 @@ LINUX_GOALS := $(filter demo test test-all soak lint docs bench release,$(MAKECM
 ifneq ($(LINUX_GOALS),)
 ifneq ($(shell uname -s),Linux)
 $(error "make $(LINUX_GOALS)" needs Linux. Run it in a Linux virtual machine or container. \
-	The CLI and the targets build, deploy, remove and acceptance do not need Linux)
+	The CLI, the SAM CLI and the target acceptance do not need Linux)
 endif
 endif
 
-.PHONY: help demo test test-all soak lint docs bench build deploy remove acceptance release
+.PHONY: help demo test test-all soak lint docs bench acceptance release
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-12s%s\n", $$1, $$2 }' Makefile
@@ -54,7 +54,7 @@ soak: $(VENV)/.dev $(SLOW_TEST_TOOLS) ## Run the nightly tests, then new seeds (
 lint: $(VENV)/.dev ## Check formatting, style, types, imports and the templates
 	$(VENV)/bin/ruff format --check .
 	$(VENV)/bin/ruff check .
-	$(VENV)/bin/mypy $(SHIPPED) layers/vendor tests tools $(HANDLERS)
+	$(VENV)/bin/mypy $(SHIPPED) layers/powertools tests tools $(HANDLERS)
 	MYPYPATH=node_agent/packaging $(VENV)/bin/mypy node_agent/packaging/*.py
 	$(VENV)/bin/mypy --python-version 3.10 --cache-dir .mypy_cache/oldest cli/src
 	PYTHONPATH=$(subst $() ,:,$(SHIPPED)):. $(VENV)/bin/lint-imports
@@ -70,16 +70,6 @@ docs: $(VENV)/.dev ## Regenerate the reference pages and build the site in dist/
 
 bench: $(VENV)/.dev ## Run the benchmarks and write docs/internals/benchmarks.md (needs root)
 	@$(PY) -m tools.bench $(ARGS)
-
-build: .venv-sam/.ok ## Validate and build the stack with the SAM CLI, without Docker
-	.venv-sam/bin/sam validate --lint --region eu-central-1
-	.venv-sam/bin/sam build
-
-deploy: build ## Deploy the stack to your AWS account (the first time: ARGS=--guided)
-	@.venv-sam/bin/python -m tools.release.deploy deploy $(ARGS)
-
-remove: .venv-sam/.ok ## Remove the stack from your AWS account, after confirmation
-	@.venv-sam/bin/python -m tools.release.deploy remove $(ARGS)
 
 acceptance: .venv-sam/.ok ## Test in your AWS account (prints the plan unless ARGS="--yes --account ID")
 	@.venv-sam/bin/python -m tools.acceptance $(ARGS)

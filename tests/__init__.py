@@ -11,5 +11,5 @@ from pathlib import Path
 ROOT = Path(__file__).parents[1]
 """The root of the repository."""
 
-_SOURCE_FOLDERS = ("layers/contract/src", "layers/core/src", "node_agent/src", "cli/src")
+_SOURCE_FOLDERS = ("layers/contract/python", "layers/core/python", "node_agent/src", "cli/src")
 sys.path[:0] = [path for name in _SOURCE_FOLDERS if (path := str(ROOT / name)) not in sys.path]

@@ -1,6 +1,6 @@
 AWSTemplateFormatVersion: "2010-09-09"
 Description: >-
-  A customer-managed KMS key for the alerts, logs and dead-letter queue of EIP Arbiter. Deploy it in the
+  A customer-managed KMS key for the alerts and logs of EIP Arbiter. Deploy it in the
   arbiter's account and region, or copy its policy statements to your own key. See docs/deploy.md.
 
 Resources:
@@ -10,7 +10,7 @@ Resources:
     DeletionPolicy: RetainExceptOnCreate
     UpdateReplacePolicy: Retain
     Properties:
-      Description: Encrypts the alerts, logs and dead-letter queue of EIP Arbiter
+      Description: Encrypts the alerts and logs of EIP Arbiter
       EnableKeyRotation: true
       KeyPolicy:
         Version: "2012-10-17"
@@ -34,12 +34,6 @@ Resources:
           - Sid: AllowAlarmsToPublish
             Effect: Allow
             Principal: {Service: cloudwatch.amazonaws.com}
-            Action: [kms:Decrypt, kms:GenerateDataKey*]
-            Resource: "*"
-            Condition: {StringEquals: {aws:SourceAccount: !Ref AWS::AccountId}}
-          - Sid: AllowRulesToSendDeadLetters
-            Effect: Allow
-            Principal: {Service: events.amazonaws.com}
             Action: [kms:Decrypt, kms:GenerateDataKey*]
             Resource: "*"
             Condition: {StringEquals: {aws:SourceAccount: !Ref AWS::AccountId}}

@@ -31,19 +31,14 @@ Resources:
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
         Statement:
-          # The roles are matched by name. If they were listed as principals, they would have to exist before
+          # The arbiter's role is matched by name. If it were the principal, it would have to exist before
           # this role, and recreating the EIP Arbiter stack would break the trust policy.
           - Effect: Allow
             Principal: {AWS: !Sub "arn:${AWS::Partition}:iam::${ArbiterAccount}:root"}
             Action: sts:AssumeRole
             Condition:
               ArnLike:
-                aws:PrincipalArn:
-                  - !Sub arn:${AWS::Partition}:iam::${ArbiterAccount}:role/${ArbiterStack}-ArbitrationRole-*
-                  - !Sub arn:${AWS::Partition}:iam::${ArbiterAccount}:role/${ArbiterStack}-ApiRole-*
-                  - !Sub arn:${AWS::Partition}:iam::${ArbiterAccount}:role/${ArbiterStack}-ReconcilerRole-*
-                  # For `doctor`, which reads the routes and makes dry runs.
-                  - !Sub arn:${AWS::Partition}:iam::${ArbiterAccount}:role/${ArbiterStack}-ReadOnlyApiRole-*
+                aws:PrincipalArn: !Sub arn:${AWS::Partition}:iam::${ArbiterAccount}:role/${ArbiterStack}-ArbiterRole-*
       Policies:
         - PolicyName: routes
           PolicyDocument:
@@ -59,5 +54,5 @@ Resources:
 
 Outputs:
   RouteTablesRole:
-    Description: "Value for the parameter `RouteTablesRole` of the EIP Arbiter stack"
+    Description: "Value for the setting `RouteTablesRole` in EIP Arbiter's template.yaml"
     Value: !GetAtt Role.Arn

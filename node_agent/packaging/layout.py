@@ -16,7 +16,7 @@ PACKAGING_DIR = Path(__file__).resolve().parent
 NODE_AGENT_DIR, PROJECT_DIR = PACKAGING_DIR.parents[0], PACKAGING_DIR.parents[1]
 PYTHON_PACKAGES = (
     NODE_AGENT_DIR / "src/eip_agent",
-    PROJECT_DIR / "layers/contract/src/eip_contract",
+    PROJECT_DIR / "layers/contract/python/eip_contract",
 )
 LIB_DIR = "usr/lib/eip-agent"
 UNIT_DIR = "usr/lib/systemd/system"

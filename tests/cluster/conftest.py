@@ -115,7 +115,7 @@ def _precompile_agent() -> None:
     if not sandbox.is_inside():
         return
     library = BASE_IMAGE / "usr/lib/eip-agent"
-    for source in ("node_agent/src", "layers/contract/src"):
+    for source in ("node_agent/src", "layers/contract/python"):
         ignore = shutil.ignore_patterns("__pycache__")
         shutil.copytree(ROOT / source, library, ignore=ignore, dirs_exist_ok=True)
     compile_all = [NODE_PYTHON, "-IS", "-m", "compileall", "-q", "--invalidation-mode=checked-hash"]

@@ -24,7 +24,7 @@ import pytest
 
 from tools.lab.cluster import config, network, sandbox
 from tools.lab.cluster.real import RealCluster
-from tools.lab.deployment import ARBITRATION_FUNCTIONS, ROOT
+from tools.lab.deployment import ROOT
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.offerings import not_offered
 from tools.lab.emulator.stack import deploy_stack
@@ -298,7 +298,7 @@ def test_planned_stop_moves_the_ip_once(example: ExampleCluster) -> None:
     cluster.wait_until(lambda: example.world.holder() == standby, f"the IP moves to {standby}")
     moves = example.aws.journal.moves()[before:]
     assert [m.operation for m in moves] == ["AssociateAddress"]
-    assert moves[0].principal in ARBITRATION_FUNCTIONS
+    assert moves[0].principal == "Arbitration"
 
 
 def test_configure_step_rejects_a_wrong_or_missing_node_address(example: ExampleCluster) -> None:

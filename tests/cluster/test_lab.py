@@ -117,7 +117,7 @@ def test_agent_detects_whether_corosync_is_running(machines: RealCluster) -> Non
     script = "from eip_agent.pacemaker.corosync import is_stopped as check; print(check())"
 
     def run_check() -> str:
-        source = {"PYTHONPATH": f"{ROOT}/node_agent/src:{ROOT}/layers/contract/src"}
+        source = {"PYTHONPATH": f"{ROOT}/node_agent/src:{ROOT}/layers/contract/python"}
         return machines.run("n2", ["python3", "-c", script], env=source).stdout.strip()
 
     assert run_check() == "False"

@@ -3,23 +3,39 @@
 from __future__ import annotations
 
 import collections
+import json
+import math
+import re
 from dataclasses import replace
 from typing import Any
 
-from eip_arbiter.aws import codec
-from eip_arbiter.decision.models import FailoverRequest
-from eip_arbiter.decision.transition import MAX_ENDED_REQUESTS
-from eip_contract.report import RequestProgress
-from eip_contract.service import ServiceInstance, ServiceStatus
-from eip_contract.state import to_attribute
+import pytest
+from eip_agent.aws import http
+from eip_agent.snapshot import Task
+from eip_arbiter.arbitration.history import build_entry
+from eip_arbiter.aws.dynamodb import encode_item
+from eip_arbiter.aws.records import to_map
+from eip_arbiter.aws.state_item import encode_state_for_nodes
+from eip_arbiter.decision.models import ClusterState, Membership, get_report_versions
+from eip_contract.report import MAX_NODES, MAX_RESOURCES, NodeReport, ResourceState
+from eip_contract.service import MAX_SERVICE_ENTRIES, ServiceInstance, ServiceStatus
 
+from tests import ROOT
+from tests.support import builders
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import rules
 from tests.support.local_arbiter import LocalArbiter
-from tests.support.writes import write_address
+from tests.support.local_reconciler import LocalReconciler
+from tests.unit.agent import harness
 from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.translate import translate
 
-WRITE_UNIT_BYTES = 1024
+WRITE_UNIT_BYTES, READ_UNIT_BYTES, MAX_ITEM_BYTES = 1024, 4096, 400 * 1024
+MAX_EXPRESSION_BYTES = 4096
+MINUTES_PER_MONTH = 43_800
+HOST_NAMES = tuple(
+    f"ip-10-123-145-{101 + n}.eu-central-1.compute.internal" for n in range(MAX_NODES)
+)
 
 
 def count_operations(
@@ -117,56 +133,117 @@ def test_item_bytes_follows_dynamodb_size_rules() -> None:
     assert item_bytes(item) == (2 + 7) + (1 + 4) + (1 + 3 + 1 + 1 + 3 + 1 + 1)
 
 
-def test_two_node_item_fits_one_write_unit_after_many_failover_requests(
-    cluster: Cluster, local: LocalArbiter
-) -> None:
-    local.settle_on_n1(cluster)
-    local.deliver(cluster.runs("n1", peers=(cluster.instance("n2"),)))
-    assert cluster.snapshot.membership.members
-    before = item_bytes(cluster.item())
-    for number in range(MAX_ENDED_REQUESTS + 1):
-        target = f"n{2 - number % 2}"
-        local.switch_over(cluster, target, request_id=f"{number}" * 64)
-        local.deliver(cluster.runs(target))  # The agent has read that the request has ended.
-    assert len(cluster.address.ended_requests) == MAX_ENDED_REQUESTS
-    assert item_bytes(cluster.item()) - before < 150
-    service = ServiceStatus((ServiceInstance(target),), active_on=(target,))
-    local.deliver(cluster.runs(target, service=replace(service, resources=("eip", "nginx"))))
-    local.deliver(cluster.stands_by("n1" if target == "n2" else "n2", service=service))
-    # A past failover can leave the time of a gap in the item.
-    gap = {codec.GAPS: to_attribute({"eip": local.now_ms})}
-    assert item_bytes({**cluster.item(), **gap}) < WRITE_UNIT_BYTES
+def build_heartbeat(cluster: Cluster, node: str) -> NodeReport:
+    """Build a report of an agent that has run for weeks, in a cluster with full EC2 host names."""
+    is_active = node == "n1"
+    service = ServiceStatus(
+        instances=(ServiceInstance(HOST_NAMES[0]),),
+        active_on=HOST_NAMES[:1],
+        resources=("eip", "nginx") if is_active else (),
+    )
+    report = (cluster.runs if is_active else cluster.stands_by)(
+        node,
+        node_name=HOST_NAMES[0 if is_active else 1],
+        incarnation=1_790_000_123,
+        seq=345_678,
+        for_ms=3_456_789_123,
+        service=service,
+        peers=(cluster.instance("n2" if is_active else "n1"),),
+        has_fallback=True,
+    )
+    pacemaker = replace(report.pacemaker, members=HOST_NAMES[:2], age_ms=4_321)
+    return replace(report, pacemaker=pacemaker)
 
 
-def test_two_node_item_fits_one_write_unit_in_split_brain_and_barely_exceeds_it_when_full(
-    cluster: Cluster, local: LocalArbiter
+def read_cost_row(service: str) -> list[float]:
+    """Return the numbers in a row of the cost page's tables."""
+    page = (ROOT / "docs/alternatives-and-cost.md").read_text()
+    (cells,) = re.findall(rf"^\| {service} \|(.*)$", page, re.MULTILINE)
+    return [float(number) for number in re.findall(r"[\d.]*\d", cells.replace(",", ""))]
+
+
+def test_cost_page_has_the_measured_usage_of_a_two_node_cluster(
+    cluster: Cluster, local_reconciler: LocalReconciler
 ) -> None:
-    local.settle_on_n1(cluster)
-    local.deliver(cluster.runs("n1", peers=(cluster.instance("n2"),)))
-    local.clear_records()
-    progress = RequestProgress("ops-2026-11-22-1", "moving", "crm_resource --move was asked")
-    report_fields = {"for_ms": 99_000, "public_ips": (cluster.public_ip,), "request": progress}
-    local.deliver(cluster.claims("n2", lost=("n1",), **report_fields))
-    local.deliver(cluster.claims("n1", lost=("n2",), **report_fields))
-    assert local.telemetry.get_labels("decided") == ["R072"]
-    assert item_bytes(cluster.item()) < WRITE_UNIT_BYTES
-    local.arbiter.on_instance_state(cluster.instance("n2"), "stopping", local.now_ms)
-    state, until_ms = cluster.snapshot, local.now_ms + 600_000
-    pending_request = FailoverRequest(
-        id="ops-2026-11-22-1",
-        target=cluster.instance("n2"),
-        force=True,
-        issued_at_ms=local.now_ms,
-        until_ms=until_ms,
+    agent = harness.Node().run(60.5)
+    agent.calls.clear()
+    agent.run(600)
+    # The calls of two agents in a month.
+    calls = {task: 2 * len(times) * MINUTES_PER_MONTH / 10 for task, times in agent.calls.items()}
+    reports = calls[Task.EVENTBRIDGE] + calls[Task.FUNCTION_URL]
+    local_reconciler.run_after_reports(*(build_heartbeat(cluster, node) for node in ("n1", "n2")))
+    assert local_reconciler.health.problems == ()
+    assert len(cluster.snapshot.membership.members) == 2
+    state_bytes = item_bytes(cluster.item())
+    check_bytes = item_bytes(cluster.table()[f"cluster#{cluster.id}", "check"])
+    state_units, check_units = (math.ceil(n / READ_UNIT_BYTES) for n in (state_bytes, check_bytes))
+    # Each report is one write. An agent's read is eventually consistent, which costs half as much
+    # as the reconciler's read of both items.
+    write_units = reports * math.ceil(state_bytes / WRITE_UNIT_BYTES)
+    read_units = calls[Task.DYNAMODB] * state_units / 2
+    read_units += MINUTES_PER_MONTH * (state_units + check_units)
+    assert read_cost_row("EventBridge")[0] == calls[Task.EVENTBRIDGE]
+    assert read_cost_row("Lambda")[0] == reports
+    assert read_cost_row("DynamoDB writes")[:2] == [
+        write_units,
+        pytest.approx(state_bytes / 1024, abs=0.1),
+    ]
+    assert read_cost_row("DynamoDB reads")[0] == pytest.approx(read_units, rel=0.02)
+
+
+def test_cost_page_has_the_number_of_metrics_that_the_alarms_evaluate() -> None:
+    resources = translate(ROOT / "template.yaml").template["Resources"].values()
+    alarms = [each["Properties"] for each in resources if each["Type"] == "AWS::CloudWatch::Alarm"]
+    queries = [query for alarm in alarms for query in alarm.get("Metrics", [alarm])]
+    metrics = [query for query in queries if "Expression" not in query]
+    assert read_cost_row("Metrics evaluated by the two alarms")[0] == len(metrics)
+
+
+def build_largest_cluster() -> ClusterState:
+    """Build a cluster with as many nodes, IPs and resources as a report can list.
+
+    Each IP follows a promotable clone, so every node reports on an instance on every other node.
+    """
+    names = [f"database-{number}" for number in range(MAX_RESOURCES)]
+    resources = {}
+    for name in names:
+        replicas = (ServiceInstance(host, "unpromoted", name) for host in HOST_NAMES[1:])
+        service = ServiceStatus(
+            instances=(ServiceInstance(HOST_NAMES[0]), *replicas),
+            active_on=HOST_NAMES[:1],
+            resources=tuple(f"{name}-part-{part}" for part in range(MAX_SERVICE_ENTRIES)),
+        )
+        resources[name] = ResourceState("stopped", 3_456_789_123, service=service, could_run=True)
+    nodes = [
+        builders.standing_by(number, node_name=host, members=HOST_NAMES, resources=resources)
+        for number, host in enumerate(HOST_NAMES, 1)
+    ]
+    state = replace(
+        builders.snapshot(*nodes),
+        addresses={name: builders.address(resource=name) for name in names},
+        membership=Membership(tuple(node.instance_id for node in nodes)),
     )
-    largest_address = replace(
-        state.addresses["eip"],
-        request=pending_request,
-        consecutive_failovers=100,
-        split_brain_claimant=cluster.instance("n2"),
-    )
-    write_address(local.arbiter.store, state, largest_address)
-    item = cluster.item()
-    address = cluster.address
-    assert None not in (address.request, address.split_brain_claimant)
-    assert item_bytes(item) < WRITE_UNIT_BYTES + 64
+    return replace(state, outbox=(build_entry(state, None, builders.NOW, "R070", "a message"),))
+
+
+def test_largest_cluster_fits_in_an_item_and_in_the_response_that_an_agent_accepts() -> None:
+    state = build_largest_cluster()
+    item = encode_item(encode_state_for_nodes(state) | {"outbox": {"13": to_map(state.outbox[0])}})
+    assert item_bytes(item) < 0.75 * MAX_ITEM_BYTES
+    assert len(json.dumps({"Item": item})) < 0.75 * http._MAX_RESPONSE_BYTES  # noqa: SLF001
+
+
+def test_removal_of_the_largest_cluster_fits_in_an_update_expression(local: LocalArbiter) -> None:
+    """No other write changes as many attributes, or depends on more reports."""
+    state, requests = build_largest_cluster(), list[dict[str, Any]]()
+
+    def record(params: dict[str, Any], **_: Any) -> None:
+        requests.append(params)
+
+    events, name = local.dynamodb.meta.events, "provide-client-params.dynamodb.UpdateItem"
+    events.register(name, record)
+    local.arbiter.store.write(state, state.cleared("new"), get_report_versions(state, state.nodes))
+    events.unregister(name, record)
+    (request,) = requests
+    assert len(request["UpdateExpression"]) < MAX_EXPRESSION_BYTES / 2
+    assert len(request["ConditionExpression"]) < MAX_EXPRESSION_BYTES / 2

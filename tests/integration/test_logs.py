@@ -102,12 +102,16 @@ def test_each_function_logs_its_own_request_id_and_the_location_of_the_caller(
         (moved, "Move confirmed", "arbitration/arbiter.py"),
         (cluster.send(replace(claim, incarnation=0)), "Report rejected", "arbitration/handler.py"),
     ]
-    aws.faults.set("error", principal="Dashboard", service="dynamodb")
+    aws.faults.set("error", principal="ReadOnlyApi", service="dynamodb")
     aws.faults.set("error", principal="Reconciler", service="ec2")
     for _ in range(2):
         expected += [
             (aws.invoke("Api", {}), "Request refused", "api/handler.py"),
-            (aws.invoke("Dashboard", {}), "Table read failed", "dashboard/pages.py"),
+            (
+                aws.invoke("ReadOnlyApi", {"widgetContext": {}}),
+                "Table read failed",
+                "dashboard/pages.py",
+            ),
             (aws.invoke("Reconciler", {}), "Tag scan failed", "reconciler/loop.py"),
         ]
 
@@ -116,7 +120,7 @@ def test_each_function_logs_its_own_request_id_and_the_location_of_the_caller(
         assert {line["function_request_id"] for line in logged} == {invocation.request_id}
         (line,) = [line for line in logged if line["message"] == message]
         function, number = line["location"].split(":")
-        source = (ROOT / "layers/core/src/eip_arbiter" / module).read_text().splitlines()
+        source = (ROOT / "layers/core/python/eip_arbiter" / module).read_text().splitlines()
         assert "telemetry." in source[int(number) - 1]
         assert any(f"def {function}(" in text for text in source)
 

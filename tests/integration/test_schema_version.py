@@ -17,7 +17,7 @@ from eip_arbiter.api.requests import RefusedError
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.dashboard.pages import Dashboard
 from eip_contract.report import SCHEMA_VERSION, SchemaVersionError
-from eip_contract.state import SCHEMA, to_attribute
+from eip_contract.state import to_attribute
 
 from tests.integration.arbitration.test_function_url import call_url
 from tests.integration.arbitration.test_instance_states import change_instance_state
@@ -46,7 +46,7 @@ def format_error(subject: str, case: str) -> str:
 
 def store_version(cluster: Cluster, case: str, **attributes: Any) -> str:
     """Give the cluster's state item another version, and return the expected error."""
-    item = {**cluster.item(), SCHEMA: VERSIONS[case][1], **attributes}
+    item = {**cluster.item(), "schema_version": VERSIONS[case][1], **attributes}
     item = {name: value for name, value in item.items() if value}
     cluster.local.dynamodb.put_item(TableName=cluster.table_name, Item=item)
     return format_error("stored state", case)
@@ -158,7 +158,7 @@ def test_reconciler_skips_an_item_with_another_version_and_checks_the_other_clus
     assert gauges["Unchecked"] == 1
     assert store.read_last_check(local_reconciler.cluster.id).assignments
 
-    item = {**refused.item(), SCHEMA: to_attribute(SCHEMA_VERSION)}
+    item = {**refused.item(), "schema_version": to_attribute(SCHEMA_VERSION)}
     local.dynamodb.put_item(TableName=refused.table_name, Item=item)
     reconciler({}, FakeLambdaContext(60_000))
     assert refused.world.holder() == "n2", "only the version prevented the move"
@@ -167,4 +167,4 @@ def test_reconciler_skips_an_item_with_another_version_and_checks_the_other_clus
 @pytest.mark.parametrize("attribute", [{"N": "4.5"}, {"SS": ["4"]}, {"NULL": True}, {"L": []}])
 def test_agent_names_the_required_version_for_any_attribute_type(attribute: Any) -> None:
     with pytest.raises(AwsError, match=f"but version {SCHEMA_VERSION} is required"):
-        _parse_status({"Item": {SCHEMA: attribute}})
+        _parse_status({"Item": {"schema_version": attribute}})

@@ -21,14 +21,15 @@ from tools.lab.emulator.translate import translate
 
 Update = Callable[..., Stack]
 ROLE = "arn:aws:iam::123456789012:role/routes"
-"""A parameter value that changes the functions' environment, but not how an Elastic IP moves."""
+NEW_SETTING = {"Settings.RouteTablesRole": ROLE}
+"""A setting that changes the functions' environment, but not how an Elastic IP moves."""
 
 
 @pytest.fixture
 def update(aws: AwsEmulator) -> Iterator[Update]:
     """Provide a function that updates the stack's parameters, and restore them after the test."""
 
-    def apply(**parameters: str) -> Stack:
+    def apply(parameters: dict[str, str] | None = None) -> Stack:
         translation = translate(ROOT / "template.yaml", parameters)
         updated = Stack(translation, aws.context, former=aws.stack)
         updated.deploy()
@@ -66,7 +67,7 @@ def test_update_during_ec2_call_loses_no_report_or_history_entry(
     eventually(lambda: delay.hits == 1, "the EC2 call is delayed")
     assert (cluster.address.phase, cluster.holder) == (Phase.MOVING, "n2")
     before = cluster.table().keys()
-    update(RouteTablesRole=ROLE, LogRetentionDays="7")
+    update(NEW_SETTING)
     meanwhile = [cluster.put(cluster.claims("n2", lost=())) for _ in range(3)]
     for event in meanwhile:
         (invocation,) = invocations.of_event(event)
@@ -108,7 +109,7 @@ def test_move_started_by_old_version_is_resumed_by_new_version(
     assert refused.hits >= 1
     refused.clear()
     assert (cluster.address.phase, cluster.holder) == (Phase.MOVING, "n2")
-    update(RouteTablesRole=ROLE)
+    update(NEW_SETTING)
     newer = LocalArbiter(aws)
     assert newer.settings.routes_role == ROLE
     newer.now_ms = local.now_ms
@@ -127,7 +128,7 @@ def test_update_replaces_execution_environments_of_old_version(
     cluster.send(cluster.runs("n1"))
     old = aws.functions.get("Arbitration").environments()
     assert old
-    update(RouteTablesRole=ROLE)
+    update(NEW_SETTING)
     assert cluster.send(cluster.runs("n1")).cold
     assert not any(environment.alive for environment in old)
 
@@ -135,7 +136,7 @@ def test_update_replaces_execution_environments_of_old_version(
 def test_emulator_refuses_unsupported_update_and_names_the_resource(
     aws: AwsEmulator, update: Update
 ) -> None:
-    update(NotifyEmail="somebody@example.com")
+    update({"NotifyEmail": "somebody@example.com"})
     with pytest.raises(TemplateError, match=r"cannot delete.*EmailSubscription"):
         update()
     aws.stack.resources.pop("EmailSubscription")

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
 from eip_arbiter.decision.models import Address
-from eip_contract.state import SETTLED, ClusterStatus
+from eip_contract.state import SETTLED, AddressId, ClusterStatus
 
 from tests.simulation.checks import Check
 from tests.simulation.faults import Scope
@@ -72,8 +72,8 @@ class FallbackObserver:
         self._prepared: set[str] = set()
         self._movers: set[tuple[str, str]] = set()
         self._eligible_at: defaultdict[tuple[Node, str], float] = defaultdict(lambda: NEVER)
-        self._placements: dict[str, Placement] = {}
-        self._unadopted: dict[str, Placement] = {}
+        self._placements: dict[AddressId, Placement] = {}
+        self._unadopted: dict[AddressId, Placement] = {}
         self._waiting_seconds = 0.0
         # The keys are a node that runs the service, and a node that cannot reach it.
         self._may_wait_until: dict[tuple[Node, Node], float] = {}
@@ -250,17 +250,17 @@ class FallbackObserver:
         return is_mover and self._world.observer.has_had_ip(address)
 
     def on_grant(self, address: Address) -> None:
-        placement = self._unadopted.get(address.allocation_id)
+        placement = self._unadopted.get(address.id)
         if placement and placement.node.instance_id == address.holder:
             self._world.verdicts.evaluated.add(Check.ARBITER_ADOPTS_MOVE)
-            del self._unadopted[address.allocation_id]
+            del self._unadopted[address.id]
 
     def on_association_changed(
         self, change: AssociationChange, source: Node | None, target: Node | None
     ) -> None:
         if source is target:
             return
-        now, id_ = self._loop.now, change.allocation_id
+        now, id_ = self._loop.now, change.address_id
         previous, unadopted = self._placements.pop(id_, None), self._unadopted.pop(id_, None)
         # Nobody can withdraw a call that EC2 applies long after the client's timeout.
         is_punctual = now - change.requested_at <= Limit.EC2_CALL.seconds
@@ -278,12 +278,9 @@ class FallbackObserver:
         if rival:
             self._check_split_brain_move(previous, rival, target)
 
-    def _is_holder(self, node: Node, allocation_id: str) -> bool:
+    def _is_holder(self, node: Node, address_id: AddressId) -> bool:
         addresses = self._world.state.addresses.values() if self._world.state else ()
-        return any(
-            (each.allocation_id, each.holder) == (allocation_id, node.instance_id)
-            for each in addresses
-        )
+        return any((each.id, each.holder) == (address_id, node.instance_id) for each in addresses)
 
     def _check_split_brain_move(self, previous: Placement | None, rival: Node, node: Node) -> None:
         """Check a move by the fallback away from a node that is serving."""

@@ -14,6 +14,7 @@ from eip_agent.cluster import BeginMove, Change, ClearObstacles
 from eip_arbiter.arbitration.notifications import PROBLEM_OPENED, PROBLEM_RESOLVED, Notification
 from eip_arbiter.decision.models import Address, ClusterState, Phase
 from eip_contract.report import NodeReport
+from eip_contract.state import AddressId
 
 from tests.simulation.checks import Check
 from tests.simulation.fallback_safety import NEVER, FallbackObserver
@@ -83,10 +84,10 @@ class SafetyObserver:
         self.down_seconds = self._served_seconds = 0.0
         self._stored: dict[str, StoredReport] = {}
         self._owners: dict[str, str] = {}
-        self._granted: set[tuple[str, int, str]] = set()
-        self._visited_at: dict[tuple[str, str], float] = {}
+        self._granted: set[tuple[AddressId, int, str]] = set()
+        self._visited_at: dict[tuple[AddressId, str], float] = {}
         self._request_targets: dict[str, Node] = {}
-        self._rates: Counter[tuple[str, str, float]] = Counter()
+        self._rates: Counter[tuple[str, object, float]] = Counter()
         self._healthy_seconds: defaultdict[Node, float] = defaultdict(float)
         self._active_at: defaultdict[Node, float] = defaultdict(lambda: NEVER)
         self._silent_at: defaultdict[Node, float] = defaultdict(lambda: NEVER)
@@ -218,7 +219,7 @@ class SafetyObserver:
         for address in after.addresses.values():
             if address.holder:
                 interface_id = self._world.region.ec2.instances[address.holder].node.interface_id
-                self._granted.add((address.allocation_id, address.term, interface_id))
+                self._granted.add((address.id, address.term, interface_id))
         if table is not self._world.region.store:
             return
         self.stored_requests.update(a.request.id for a in after.addresses.values() if a.request)
@@ -320,7 +321,7 @@ class SafetyObserver:
         has_sole_quorum = stored.report.pacemaker.quorate and not holder.report.pacemaker.quorate
         has_fenced = stored.report.fencing.get(holder.report.node_name) == "down"
         has_rest_of_group = any(each.holder == new.holder for each in addresses)
-        location = self._world.region.ec2.locate(old.allocation_id)
+        location = self._world.region.ec2.locate(old.id)
         is_in_place = location is not None and location.interface_id == target.interface_id
         has_ip = is_in_place or old.ip in (stored.report.public_ips or ())
         is_holder_fenced = has_fenced and target.name in holder.report.fencing
@@ -339,8 +340,8 @@ class SafetyObserver:
         """Return True if an IP is on its holder, or was there recently enough to be seen there."""
         world = self._world
         interface_id = world.region.ec2.instances[address.holder or ""].node.interface_id
-        location = world.region.ec2.locate(address.allocation_id)
-        left_at = self._visited_at.get((address.allocation_id, interface_id), NEVER)
+        location = world.region.ec2.locate(address.id)
+        left_at = self._visited_at.get((address.id, interface_id), NEVER)
         # EC2 can describe an old location, and an invocation can stall before it confirms.
         was_there = (
             self._loop.now - left_at < MAX_DESCRIBE_LAG_SECONDS + Limit.MOVE_DEADLINE.seconds
@@ -355,16 +356,16 @@ class SafetyObserver:
 
     # EC2.
 
-    def on_ec2_call(self, kind: str, subject: str) -> None:
+    def on_ec2_call(self, kind: str, subject: object) -> None:
         self._check_rate(kind, subject, CALLS_PER_MINUTE[kind])
 
-    def _check_rate(self, kind: str, subject: str, limit: int) -> None:
+    def _check_rate(self, kind: str, subject: object, limit: int) -> None:
         key = (kind, subject, self._loop.now // 60)
         self._rates[key] += 1
         self._require(Check.CALL_RATE, self._rates[key] <= limit, f"too many of {kind} {subject}")
 
-    def on_associate_call(self, invocation: Invocation, allocation_id: str) -> None:
-        self.on_ec2_call("associate", allocation_id)
+    def on_associate_call(self, invocation: Invocation, address_id: AddressId) -> None:
+        self.on_ec2_call("associate", address_id)
         age = self._loop.now - invocation.snapshot_at
         limit = Limit.MOVE_DEADLINE.seconds - Limit.EC2_CALL.seconds + self._clock_error
         details = f"EC2 was called {age:.1f} s after the state was read"
@@ -373,17 +374,17 @@ class SafetyObserver:
     def on_association_changed(self, change: AssociationChange) -> None:
         world, now = self._world, self._loop.now
         for association in filter(None, (change.before, change.after)):
-            self._visited_at[change.allocation_id, association.interface_id] = now
+            self._visited_at[change.address_id, association.interface_id] = now
         source = world.find_node(change.before.interface_id) if change.before else None
         target = world.find_node(change.after.interface_id) if change.after else None
         self.fallback.on_association_changed(change, source, target)
         if change.term == MANUAL_CHANGE_TERM:
             return
         if change.term == FALLBACK_TERM and target:
-            _, address = world.region.ec2.addresses[change.allocation_id]
+            _, address = world.region.ec2.addresses[change.address_id]
             self._count_move(address.resource, target.instance_id)
         elif change.term != FALLBACK_TERM and change.after:
-            grant = (change.allocation_id, change.term, change.after.interface_id)
+            grant = (change.address_id, change.term, change.after.interface_id)
             self._require(Check.CALL_HAS_GRANT, grant in self._granted, f"no grant for {grant}")
         # A caller cannot withdraw a call that EC2 applies long after the client's timeout.
         is_punctual = now - change.requested_at <= Limit.EC2_CALL.seconds

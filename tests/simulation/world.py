@@ -17,9 +17,9 @@ from unittest import mock
 
 from eip_agent.config import Settings
 from eip_agent.log import ERROR
-from eip_arbiter.aws.routes import ROUTE_KIND, RouteSet
 from eip_arbiter.decision import models
 from eip_arbiter.decision.models import Address, ClusterState
+from eip_contract.state import ElasticIp, OverlayIp
 
 from tests.simulation.checks import Check, Verdicts
 from tests.simulation.faults import Scope
@@ -117,7 +117,7 @@ class World:
 
     def locate(self, address: Address) -> Node | None:
         """Return the node to which EC2 sends an IP's traffic."""
-        association = self.region.ec2.locate(address.allocation_id)
+        association = self.region.ec2.locate(address.id)
         return self.find_node(association.interface_id) if association else None
 
     def find_serving_node(self) -> Node | None:
@@ -146,8 +146,8 @@ class World:
         node.stop_instance("terminated")
         ec2.terminated.add(node.instance_id)
         for address in self.addresses:
-            association = ec2.locate(address.allocation_id)
-            if association and address.kind != ROUTE_KIND and self.locate(address) is node:
+            association = ec2.locate(address.id)
+            if association and not address.is_overlay_ip and self.locate(address) is node:
                 id_ = association.association_id
                 ec2.disassociate(now, id_, term=MANUAL_CHANGE_TERM, requested_at=now, lag=1.0)
 
@@ -165,8 +165,9 @@ class World:
         ec2, cluster_id, instance_id = self.region.ec2, "neighbor", "i-ffffffff"
         facts = models.Node(instance_id, "eni-ffffffff", ("10.9.0.1",))
         ec2.instances[instance_id] = Instance(cluster_id, facts)
-        address = Address(self.addresses[0].resource, "eipalloc-ffffffff", "198.51.100.1")
-        ec2.addresses[address.allocation_id] = (cluster_id, address)
+        elastic_ip = ElasticIp("eipalloc-ffffffff", 0)
+        address = Address(self.addresses[0].resource, elastic_ip, "198.51.100.1")
+        ec2.addresses[address.id] = (cluster_id, address)
         return cluster_id, instance_id
 
     def start_cluster(self, node: Node) -> None:
@@ -210,13 +211,13 @@ class World:
         """Move an IP in EC2, bypassing the arbiter."""
         address = address or self.rng.choice(self.addresses)
         region, now, lag = self.region, self.loop.now, self.region.draw_metadata_lag()
-        allocation_id, interface_id = address.allocation_id, node.interface_id
-        if address.private_ip_index is None:
-            region.routes.set_all_routes_manually(now, allocation_id, interface_id, lag=lag)
+        floating_ip, interface_id = address.floating_ip, node.interface_id
+        if isinstance(floating_ip, OverlayIp):
+            region.routes.set_all_routes_manually(now, floating_ip, interface_id, lag=lag)
             return
-        ip = region.ec2.instances[node.instance_id].node.private_ips[address.private_ip_index]
+        ip = region.ec2.instances[node.instance_id].node.private_ips[floating_ip.private_ip_index]
         region.ec2.associate(
-            now, allocation_id, interface_id, ip, term=MANUAL_CHANGE_TERM, requested_at=now, lag=lag
+            now, address.id, interface_id, ip, term=MANUAL_CHANGE_TERM, requested_at=now, lag=lag
         )
 
     def _complete(self, payload: dict[str, Any], request_id: str) -> dict[str, Any]:
@@ -246,23 +247,22 @@ class World:
         number = len(self.addresses)
         if kind == "overlay":
             ip = f"10.99.0.{number + 1}"
-            route_set = RouteSet(self.route_tables, f"{ip}/32", CLUSTER_ID)
-            address = Address(resource, str(route_set), ip, None, kind=ROUTE_KIND)
+            overlay_ip = OverlayIp(f"{ip}/32", self.route_tables, CLUSTER_ID)
+            address = Address(resource, overlay_ip, ip)
             interface_id = self.rng.choice(self.nodes).interface_id
             self.region.routes.add_address(
                 CLUSTER_ID, address, vpc_id="vpc-1", interface_id=interface_id
             )
         else:
-            address = Address(
-                resource, f"eipalloc-{number:017x}", f"203.0.113.{number + 1}", number
-            )
-            self.region.ec2.addresses[address.allocation_id] = (CLUSTER_ID, address)
+            elastic_ip = ElasticIp(f"eipalloc-{number:017x}", number)
+            address = Address(resource, elastic_ip, f"203.0.113.{number + 1}")
+            self.region.ec2.addresses[address.id] = (CLUSTER_ID, address)
         self.addresses.append(address)
 
     def _on_association_changed(self, change: AssociationChange) -> None:
         node = change.after and self.find_node(change.after.interface_id)
         cause = "fallback" if change.term == FALLBACK_TERM else f"term {change.term}"
-        self.log(f"EC2: {change.allocation_id} goes to {node and node.name} ({cause})")
+        self.log(f"EC2: {change.address_id} goes to {node and node.name} ({cause})")
         self.observer.on_association_changed(change)
         if node and change.after and change.after.private_ip and self.interrupting_faults:
             node.interrupt_aws(self.rng.uniform(*RECONNECT_SECONDS))

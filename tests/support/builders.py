@@ -20,10 +20,12 @@ from eip_arbiter.decision.models import (
 )
 from eip_contract.report import NodeReport, PacemakerStatus, ResourceState, Suspect
 from eip_contract.service import ServiceInstance, ServiceStatus
+from eip_contract.state import ElasticIp
 
 NOW = 1_795_352_400_000
 POLICY = Policy(ec2_call_ms=7_000)
 PUBLIC_IP = "203.0.113.10"
+ALLOCATION_ID = "eipalloc-00000000000000001"
 
 
 def instance_id(number: int) -> str:
@@ -106,7 +108,7 @@ def address(**changes: Any) -> Address:
     """Build an address that n1 has held under term 7 for a minute."""
     default = Address(
         resource="eip",
-        allocation_id="eipalloc-00000000000000001",
+        floating_ip=ElasticIp(ALLOCATION_ID, 0),
         ip=PUBLIC_IP,
         holder=N1,
         term=7,

@@ -163,7 +163,8 @@ class Cluster:
 
     def owns(self, item: Item) -> bool:
         """Return True if a table item belongs to this cluster or refers to it."""
-        return f'"cluster#{self.id}"' in json.dumps(item) or item.get("c") == {"S": self.id}
+        is_in_partition = f'"cluster#{self.id}"' in json.dumps(item)
+        return is_in_partition or item.get("cluster_id") == {"S": self.id}
 
     def item(self) -> Item:
         """Return the cluster's raw state item."""
@@ -183,7 +184,7 @@ class Cluster:
 
     def granted_terms(self) -> list[int]:
         """Return the terms of the grants in the history, oldest first."""
-        return [int(item["sk"]["S"].split("#")[-2]) for item in self.history("grant")]
+        return [int(item["term"]["N"]) for item in self.history("grant")]
 
     def moves(self, since: float = 0.0) -> list[Move]:
         """Return the changes that EC2 made to the address's association."""

@@ -171,16 +171,16 @@ def build_fleet_after_failover() -> FakeFleet:
     facts = HistoryFacts(node="n2", previous_node="n1", reason="n1 stopped reporting (3.1 s)")
     text = f"n2 gets 203.0.113.10 (eip): {facts.reason}"
     entries = (
-        HistoryEntry("web", 41, "eip", 8, at_ms, "grant", text, "", "R070", facts),
+        HistoryEntry("web", 41, "eip", 8, at_ms, "grant", text, {}, "R070", facts),
         HistoryEntry(
             "web", 38, "*", 0, at_ms - 5 * DAY_MS, "update",
-            "web is no longer silenced (by alice)", "", "silence",
+            "web is no longer silenced (by alice)", {}, "silence",
         ),
         HistoryEntry(
             "web", 37, "*", 0, at_ms - 5 * DAY_MS - HOUR_MS, "update",
             "web is silenced until 2026-11-17 13:29:00 UTC; DOWN alerts are still sent, and "
             "failover is not affected (by alice: “kernel update”)",
-            "", "silence",
+            {}, "silence",
         ),
     )  # fmt: skip
     service = ServiceStatus((ServiceInstance("n2"),), resources=("eip", "nginx"))

@@ -15,13 +15,14 @@ from eip_arbiter.api.requests import Dependencies
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.arbitration.handler import ArbitrationHandler
 from eip_arbiter.arbitration.mover import DESCRIBE_RETRY_DELAY_MS
-from eip_arbiter.aws.codec import encode_state_response
-from eip_arbiter.decision.models import ELASTIC_IP, Address, ClusterState, HistoryEntry, Node
+from eip_arbiter.aws.state_item import encode_state_response
+from eip_arbiter.decision.models import Address, ClusterState, HistoryEntry, Node
 from eip_arbiter.health.checker import ClusterRecord
-from eip_arbiter.health.models import CheckResult
+from eip_arbiter.health.models import CheckResult, DryRuns
 from eip_arbiter.ports import Association, TaggedAddresses, TagScan
 from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE
+from eip_contract.state import ElasticIp
 from hypothesis import strategies as st
 
 from tests import ROOT
@@ -58,11 +59,11 @@ class FakeEc2:
     @property
     def providers(self) -> dict[str, Any]:
         """The address providers. This fake is also the provider of Elastic IPs."""
-        return {ELASTIC_IP: self}
+        return {ElasticIp.kind: self}
 
     def associate(
         self,
-        allocation_id: str,
+        elastic_ip: ElasticIp,
         interface_id: str,
         private_ip: str,
         _instance_id: str = "",
@@ -73,14 +74,14 @@ class FakeEc2:
         assert private_ip
         assert isinstance(allow_reassociation, bool)
         assert isinstance(trust_describe, bool)
-        self.asked.append((allocation_id, interface_id))
+        self.asked.append((elastic_ip.allocation_id, interface_id))
         return f"eipassoc-{len(self.asked)}"
 
     def disassociate(self, association_id: str) -> None:
         assert association_id.startswith("eipassoc-")
 
-    def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
-        assert allocation_id
+    def locate(self, elastic_ip: ElasticIp, after_ms: int = 0) -> Association | None:
+        assert elastic_ip.allocation_id
         assert after_ms <= DESCRIBE_RETRY_DELAY_MS
         return None
 
@@ -106,7 +107,7 @@ class FakeEc2:
             }
         )
 
-    def dry_run(self, _allocation_id: str, interface_id: str, *_place: str) -> str | None:
+    def dry_run(self, _elastic_ip: ElasticIp, interface_id: str, *_place: str) -> str | None:
         return "UnauthorizedOperation" if interface_id.endswith("2") else None
 
     def find_sibling_interfaces(self, _cluster_id: str, _nodes: object) -> set[str]:
@@ -115,7 +116,8 @@ class FakeEc2:
     def describe_addresses(self, cluster_id: str) -> tuple[Address, ...]:
         if cluster_id not in OF_CLUSTER:
             return ()
-        return (Address("eip", f"eipalloc-{cluster_id}", f"203.0.113.{len(cluster_id)}"),)
+        elastic_ip = ElasticIp(f"eipalloc-{cluster_id}", 0)
+        return (Address("eip", elastic_ip, f"203.0.113.{len(cluster_id)}"),)
 
 
 class MemoryFleetStore:
@@ -138,6 +140,9 @@ class MemoryFleetStore:
 
     def read_last_check(self, _cluster_id: str) -> CheckResult:
         return CheckResult()
+
+    def save_dry_runs(self, _cluster_id: str, _dry_runs: DryRuns) -> None:
+        """Discard the result, because `read_last_check` always returns an empty check."""
 
     def save_silences(self, _cluster_id: str, _until_ms: Mapping[str, int]) -> None:
         raise NotImplementedError
@@ -184,6 +189,9 @@ class Region(MemoryFleetStore):
     def list_cluster_ids(self) -> frozenset[str]:
         """Return the cluster IDs for the `list` action."""
         return frozenset(OF_CLUSTER)
+
+    def save_dry_runs(self, _cluster_id: str, _dry_runs: DryRuns) -> None:
+        """Discard the result, because `read_last_check` always returns an empty check."""
 
     def save_silences(self, _cluster_id: str, _until_ms: Mapping[str, int]) -> None:
         pass

@@ -1,11 +1,11 @@
-"""Helpers to inspect Lambda invocations: their log lines, metrics and dead letters."""
+"""Helpers to inspect Lambda invocations: their log lines and metrics."""
 
 from __future__ import annotations
 
 import json
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Any
 
 from tools.lab.emulator.cloud import AwsEmulator
@@ -100,16 +100,3 @@ def assert_refused(response: Item) -> str:
     assert response["outcome"] == "refused"
     assert response.keys() - {"reason"} == {"outcome", "reason_code", "message"}
     return str(response["message"])
-
-
-def dead_letters(aws: AwsEmulator) -> list[Item]:
-    """Remove and return all messages in the dead-letter queue."""
-    sqs, url = aws.client("sqs", "inspector"), aws.stack.resources["DeadLetters"].ref
-    return list(_drain(sqs, url))
-
-
-def _drain(sqs: Any, url: str) -> Iterator[Item]:
-    while batch := sqs.receive_message(QueueUrl=url, MaxNumberOfMessages=10).get("Messages"):
-        for message in batch:
-            sqs.delete_message(QueueUrl=url, ReceiptHandle=message["ReceiptHandle"])
-            yield json.loads(message["Body"])

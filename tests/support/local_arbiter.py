@@ -23,14 +23,12 @@ from eip_arbiter.app import build_arbiter
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.arbitration.ratelimit import DescribeBackoff
 from eip_arbiter.aws.clients import DYNAMODB_CONFIG, EC2_CONFIG, EVENTS_CONFIG
-from eip_arbiter.aws.codec import RECEIVED_AT
 from eip_arbiter.aws.ec2 import build_ec2
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.aws.mailer import SnsMailer
 from eip_arbiter.aws.notifier import AwsNotifier
 from eip_arbiter.config import read_settings
 from eip_contract.report import NodeReport
-from eip_contract.state import REPORTS
 
 from tests.support.cluster_driver import Cluster
 from tests.support.fake_notifier import NullNotifier
@@ -179,9 +177,9 @@ class LocalArbiter:
                 UpdateExpression="SET #reports.#node.#at = :now",
                 ConditionExpression="attribute_exists(#reports.#node)",
                 ExpressionAttributeNames={
-                    "#reports": REPORTS,
+                    "#reports": "reports",
                     "#node": instance_id,
-                    "#at": RECEIVED_AT,
+                    "#at": "received_at_ms",
                 },
                 ExpressionAttributeValues={":now": {"N": str(self.now_ms)}},
             )

@@ -98,9 +98,10 @@ class LocalReconciler:
         self.mailer = RecordingMailer()
         self.gauges: list[Mapping[str, float]] = []
         local.arbiter = replace(local.arbiter, notifier=self.notifier)
+        providers = Ec2(local.ec2, local.settings.stack_name).providers
         self.reconciler = Reconciler(
             arbiter=local.arbiter,
-            ec2=SingleClusterEc2(local.ec2, cluster.id),
+            ec2=SingleClusterEc2(local.ec2, cluster.id, providers),
             fleet_store=IsolatedFleetStore(local.dynamodb, cluster.table_name),
             gauges=self.gauges.append,
             sleep=local.wait,

@@ -44,11 +44,9 @@ NewCluster = Callable[..., Cluster]
 def module_aws(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AwsEmulator]:
     """Start the AWS emulator, and deploy the template."""
     work_dir = tmp_path_factory.mktemp("aws")
-    # Retry asynchronous invocations without Lambda's one-minute delay.
     with AwsEmulator(
         ROOT / "template.yaml",
         work_dir=work_dir,
-        async_retry_seconds=(0.05, 0.05),
         latencies=INSTANT,
         minute_seconds=0,  # The reconciler runs only when a test invokes it.
     ) as aws:
@@ -126,7 +124,7 @@ def shared_cluster(
 @pytest.fixture
 def dashboard(aws: AwsEmulator, local: LocalArbiter) -> Dashboard:
     """Build the dashboard in this process."""
-    environment = aws.functions.get("Dashboard").spec.environment
+    environment = aws.functions.get("ReadOnlyApi").spec.environment
     return Dashboard(
         reader=DynamoDbFleetStore(local.dynamodb, environment["TABLE_NAME"]),
         checker=HealthChecker(local.arbiter.policy, lambda: local.now_ms),

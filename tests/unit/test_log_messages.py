@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-ADAPTER = ROOT / "layers/core/src/eip_arbiter/aws/telemetry.py"
+ADAPTER = ROOT / "layers/core/python/eip_arbiter/aws/telemetry.py"
 """The only module that forwards its callers' messages."""
 LOG_METHODS = {"debug", "info", "warning", "error", "exception", "critical"}
 RESERVED_FIELDS = {*vars(logging.makeLogRecord({})), "message", "asctime"}
@@ -36,7 +36,7 @@ def has_literal_message(call: ast.Call) -> bool:
 @pytest.fixture(scope="module")
 def shipped_calls() -> dict[str, ast.Call]:
     """Return the control plane's log calls by file and line."""
-    paths = [*ROOT.glob("layers/core/src/**/*.py"), *ROOT.glob("functions/*/*.py")]
+    paths = [*ROOT.glob("layers/core/python/**/*.py"), *ROOT.glob("functions/*/*.py")]
     calls = {
         f"{path.relative_to(ROOT)}:{call.lineno}": call
         for path in paths

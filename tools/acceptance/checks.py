@@ -85,8 +85,8 @@ _FORGERY = (
     "their IAM policies."
 )
 _BUS_FALLBACK = (
-    "Deploy with VerifyEventSenders=false, and please send us this report. That setting allows "
-    "forged reports, so first read the section Event bus policy in docs/security.md."
+    "Please send us this report. The section Event bus policy in docs/security.md describes how to "
+    "remove the checks, which allows forged reports."
 )
 _NO_MONITORING = (
     "Failovers are not affected. Use `eip-arbiter status` and `eip-arbiter history` instead."
@@ -104,10 +104,9 @@ CHECKS: Mapping[str, Check] = {
         "Lambda may throttle node reports. Request more concurrent executions in Service Quotas."),
     "arbiter_stack": Check(
         "Does the arbiter's stack deploy?", "yes, with a function URL and an event bus policy",
-        "If function URLs are unavailable, deploy with EnableFunctionUrl=false. Failovers then "
-        "depend on EventBridge. If EventBridge rejects the bus policy, deploy with "
-        "VerifyEventSenders=false (see docs/security.md). For any other error, fix the cause that "
-        "CloudFormation reports and run the test with --resume."),
+        "If function URLs are unavailable, see Set parameters in docs/deploy.md. If EventBridge "
+        "rejects the bus policy, see Event bus policy in docs/security.md. For any other error, "
+        "fix the cause that CloudFormation reports and run the test with --resume."),
     "cluster_stack": Check(
         "Does the example cluster deploy?", "yes",
         "Fix the cause that CloudFormation reports, or use another --region."),
@@ -176,7 +175,7 @@ CHECKS: Mapping[str, Check] = {
     "function_url": Check(
         "Does a node reach the arbiter via the function URL?", "yes",
         "Failovers depend on EventBridge and are slightly slower. "
-        "Deploy with EnableFunctionUrl=false."),
+        "Set EnableFunctionUrl to false in template.yaml."),
     "failover": Check("Does a manual failover work?", _GOOD_FAILOVER, _BAD_FAILOVER),
     "failover_client": Check(
         "How long is the web page down during the manual failover?", "less than 30 s",
@@ -226,7 +225,7 @@ CHECKS: Mapping[str, Check] = {
         f"Pager and chat integrations receive no alerts. {_BUS_FALLBACK}"),
     "event_latency": Check(
         "How long does EventBridge take to invoke the arbiter?", "a median of less than 1 s",
-        "Without the function URL, failovers take this much longer. Keep EnableFunctionUrl=true."),
+        "Without the function URL, failovers take this much longer. Keep the URL enabled."),
     "associate_node": Check(
         "How long does AssociateAddress take for a running instance?", _FAST_CALLS, _SLOW_CALLS),
     "address_traffic": Check(

@@ -16,7 +16,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from tools.acceptance.errors import AcceptanceError, describe_error
 from tools.acceptance.packaging import verify_bucket_ownership
-from tools.acceptance.run import ADDRESS_POLICY, STANDALONE_TAG, Account, build_filters
+from tools.acceptance.run import ARBITER_POLICY, STANDALONE_TAG, Account, build_filters
 from tools.acceptance.stacks import STACK_TAG, Stacks
 from tools.acceptance.timing import Timing
 
@@ -129,7 +129,7 @@ class Cleanup:
             if {"Key": STANDALONE_TAG, "Value": self._names.run} not in tags:
                 raise AcceptanceError(_NOT_TAGGED)
             with contextlib.suppress(iam.exceptions.NoSuchEntityException):
-                iam.delete_role_policy(RoleName=name, PolicyName=ADDRESS_POLICY)
+                iam.delete_role_policy(RoleName=name, PolicyName=ARBITER_POLICY)
             iam.delete_role(RoleName=name)
 
         yield Resource(f"role {name}", delete)

@@ -30,7 +30,7 @@ COST_ITEMS = (
     CostItem("public IPv4 addresses (one per node, and two Elastic IPs)", 4, 0.005),
     CostItem("VPC endpoint interfaces (EventBridge, Secrets Manager) for half the run", 4, 0.01),
     CostItem("secret for the Corosync key", 1, 0.0006),
-    CostItem("alarms on 9 metrics", 2, 0.0007),
+    CostItem("alarms on 7 metrics", 2, 0.0007),
     CostItem("custom metrics", 10, 0.0004),
     CostItem("dashboard (the first three in an account are free)", 1, 0.0042),
     CostItem("hour of using Lambda, DynamoDB, EventBridge, SNS, SQS, S3 and logs", 1, flat=0.05),

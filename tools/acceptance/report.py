@@ -21,7 +21,8 @@ _SHARING_NOTE = (
     "ID, credentials or IP address."
 )
 _SETTINGS_NOTE = (
-    "All values are in seconds. Set `EC2_READ_SECONDS` in `layers/core/src/eip_arbiter/config.py`."
+    "All values are in seconds. "
+    "Set `EC2_READ_SECONDS` in `layers/core/python/eip_arbiter/config.py`."
 )
 _REDACTIONS = (
     (r"(Encoded authorization failure message:) \S+", r"\1 REMOVED"),

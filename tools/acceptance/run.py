@@ -26,7 +26,7 @@ OVERLAY_IP = "10.99.0.10"
 CLUSTER_TAG = "eip-arbiter:cluster"
 STANDALONE_TAG = "eip-arbiter-acceptance-part"
 """Marks the resources that a run creates outside its stacks. The value is the run's name."""
-ADDRESS_POLICY = "addresses"
+ARBITER_POLICY = "arbiter"
 """The inline policy that lets the arbiter move addresses. The test role gets a copy."""
 UNAUTHORIZED = "UnauthorizedOperation"
 _NETWORK_TEMPLATE = Path(__file__).with_name("network.yaml")

@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-_SOURCE_DIRS = ("layers/contract/src", "layers/core/src")
+_SOURCE_DIRS = ("layers/contract/python", "layers/core/python")
 sys.path[:0] = [str(ROOT / directory) for directory in _SOURCE_DIRS]
 
 import eip_arbiter.config as arbiter  # noqa: E402 - sys.path must be set first

@@ -22,7 +22,8 @@ from tools.lab.cluster import sandbox
 
 _CLUSTER_BENCHMARKS = (*SERVICES, "agent")
 BENCHMARKS = ("cold-start", "scale", *_CLUSTER_BENCHMARKS)
-_COLD_START_RUNS = 9
+_COLD_START_RUNS = 41
+"""Many runs are needed, because the noise is as large as the difference between the programs."""
 
 
 def run_and_save(name: str, args: argparse.Namespace, file: Path) -> bool:

@@ -2,23 +2,21 @@
 
 from __future__ import annotations
 
-import io
+import re
 import shutil
 import statistics
 import subprocess
 import sysconfig
 import tempfile
-import zipfile
+from importlib import metadata
 from pathlib import Path
 
 from tests import ROOT
 from tools.interpreters import find_interpreter
 from tools.lab.emulator.translate import translate
-from tools.release import stack
 
+_LAMBDA_PYTHON = "3.13"
 _REGION = "eu-central-1"
-_MIN_RUNS = 41
-"""Many runs are needed, because the noise is as large as the difference between the programs."""
 _PROGRAMS = {
     "function_ms": "import handler",
     "baseline_ms": "import boto3; [boto3.client(name) for name in ('dynamodb', 'ec2')]",
@@ -33,16 +31,16 @@ def measure_cold_start(runs: int) -> dict[str, float]:
 
     Neither program waits for the network. CPU time depends less on other load than elapsed time.
     """
-    python = find_interpreter(stack.LAMBDA_PYTHON)
+    python = find_interpreter(_LAMBDA_PYTHON)
     if python is None:
-        raise SystemExit(f"The cold start benchmark requires Python {stack.LAMBDA_PYTHON}.")
+        raise SystemExit(f"The cold start benchmark requires Python {_LAMBDA_PYTHON}.")
     durations_ms: dict[str, list[float]] = {name: [] for name in _PROGRAMS}
     with tempfile.TemporaryDirectory(prefix="eip-arbiter-bench-") as name:
         folder = Path(name)
         shutil.copy(ROOT / "functions/arbitration/handler.py", folder)
-        paths = f"{_install_layers(folder, python)}:{_install_runtime(folder, python)}"
+        paths = f"{_install_layers(folder)}:{_install_runtime(folder, python)}"
         environment = {**_build_environment(), "PYTHONPATH": paths}
-        for _ in range(max(runs, _MIN_RUNS)):
+        for _ in range(runs):
             # The programs alternate, so that a change in the machine's load affects both.
             for program, code in _PROGRAMS.items():
                 # -B caches no bytecode, as on Lambda's read-only file system. -S hides the packages
@@ -53,21 +51,19 @@ def measure_cold_start(runs: int) -> dict[str, float]:
     return {name: round(statistics.median(values), 1) for name, values in durations_ms.items()}
 
 
-def _install_layers(folder: Path, python: str) -> Path:
-    """Build and zip the layers as a release does, extract them, and return their import path."""
-    for layer in ("Contract", "Core", "Vendor"):
-        built = folder / "built" / layer
-        command = [
-            "make",
-            "-s",
-            f"build-{layer}",
-            f"ARTIFACTS_DIR={built}",
-            f"LAYER_PYTHON={python}",
-        ]
-        subprocess.run(command, cwd=ROOT / "layers" / layer.lower(), check=True)
-        with zipfile.ZipFile(io.BytesIO(stack.build_archive(built))) as archive:
-            archive.extractall(folder / "opt")
-    return folder / "opt/python"
+def _install_layers(folder: Path) -> Path:
+    """Copy the layers' packages without bytecode, and return their import path."""
+    target, ignore = folder / "opt", shutil.ignore_patterns("__pycache__")
+    for layer in ROOT.glob("layers/*/python"):
+        shutil.copytree(layer, target, ignore=ignore, dirs_exist_ok=True)
+    # The development environment has the same versions as the Powertools layer.
+    pins = (ROOT / "layers/powertools/requirements.txt").read_text()
+    for package in re.findall(r"^([\w-]+)==", pins, re.MULTILINE):
+        for file in metadata.files(package) or ():
+            if file.suffix == ".py":
+                (target / file).parent.mkdir(parents=True, exist_ok=True)
+                shutil.copy(str(file.locate()), target / file)
+    return target
 
 
 def _install_runtime(folder: Path, python: str) -> Path:
@@ -95,6 +91,7 @@ def _build_environment() -> dict[str, str]:
             variables[name] = str(value)
     return {
         **variables,
+        "ROUTES_ROLE": "",
         "TOPIC_ARN": f"arn:aws:sns:{_REGION}:123456789012:alerts",
         "AWS_DEFAULT_REGION": _REGION,
         "AWS_ACCESS_KEY_ID": "unused",

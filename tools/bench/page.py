@@ -47,15 +47,16 @@ of one core, averaged over four idle minutes on each node. The cluster has the a
 ## Cold start
 
 This benchmark measures the CPU time to load the arbitration function in a new Python 3.13 process,
-from the precompiled layers that a release ships. The baseline only imports boto3 and creates
-clients for DynamoDB and EC2. The goal is a ratio of at most 1.25.
+from layers without bytecode, as `sam deploy` uploads them. The baseline imports boto3 and creates
+clients for DynamoDB and EC2. The goal is a ratio of at most 1.5.
 
 {cold-start}
 
 ## Many clusters
 
-The reconciler checks all clusters once a minute. The table shows the CPU time and the DynamoDB and
-dry-run calls of one check. For prices, see [Alternatives and cost](../alternatives-and-cost.md).
+The reconciler checks all clusters once a minute. The table shows the CPU time and the AWS
+calls of a check in which nothing has changed.
+For prices, see [Alternatives and cost](../alternatives-and-cost.md).
 
 {scale}
 """

@@ -4,23 +4,21 @@ from __future__ import annotations
 
 import json
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Mapping
 from dataclasses import replace
-from types import SimpleNamespace
 from typing import Any
 
 import boto3
 from botocore.parsers import create_parser
 from eip_arbiter.arbitration.arbiter import Arbiter
-from eip_arbiter.aws import codec
 from eip_arbiter.aws.dynamodb import DynamoDbStore
-from eip_arbiter.aws.fleet_store import DynamoDbFleetStore, encode_check_result
-from eip_arbiter.decision.models import ELASTIC_IP, Node
-from eip_arbiter.health.models import Assignment, CheckResult
+from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
+from eip_arbiter.aws.state_item import encode_state_for_nodes
+from eip_arbiter.decision.models import Node
 from eip_arbiter.ports import Association, TaggedAddresses, TagScan
 from eip_arbiter.reconciler.loop import Reconciler
-from eip_contract.state import FINDINGS, to_attribute
+from eip_contract.state import ElasticIp, to_attribute
 from moto import mock_aws
 
 from tests.support import builders
@@ -40,29 +38,23 @@ class FakeAws:
 
     def __init__(self, clusters: int) -> None:
         self.cluster_ids = [f"c{number}" for number in range(clusters)]
-        self.meta = SimpleNamespace(region_name="eu-central-1")
         self.calls = Counter[str]()
+        self._check_items = defaultdict[str, dict[str, Any]](dict)
         holder = builders.holding(public_ips=(builders.PUBLIC_IP,))
         snapshot = builders.snapshot(holder, builders.standing_by(public_ips=()))
         (self._address,) = snapshot.addresses.values()
         self._nodes = tuple(snapshot.nodes.values())
-        item = {
-            **codec.encode_state_for_nodes(snapshot),
-            codec.CHALLENGES: {},
-            codec.INSTANCE_EVENTS: {},
-        }
+        item = encode_state_for_nodes(snapshot) | {"challenge_since_ms": {}, "ec2_events": {}}
         self._state = json.dumps({name: to_attribute(value) for name, value in item.items()})
-        last_check = CheckResult(assignments={"eip": Assignment(self._address.term, holder.name)})
-        self._check = {FINDINGS: to_attribute(encode_check_result(last_check))}
 
     def _make_ids_unique(self, text: str, cluster: str) -> str:
         """Append the cluster's ID to the template's allocation and instance IDs in the text."""
-        for aws_id in (self._address.allocation_id, *(node.instance_id for node in self._nodes)):
+        for aws_id in (builders.ALLOCATION_ID, *(node.instance_id for node in self._nodes)):
             text = text.replace(aws_id, f"{aws_id}-{cluster}")
         return text
 
     def batch_get_item(self, RequestItems: Any) -> Any:  # noqa: N803 - boto3's name
-        """Return the requested items. Each cluster was also healthy at its last check."""
+        """Return the requested items."""
         self.calls["BatchGetItem"] += 1
         items = []
         for key in RequestItems[TABLE]["Keys"]:
@@ -70,7 +62,7 @@ class FakeAws:
                 cluster = key["pk"]["S"].removeprefix("cluster#")
                 items.append({**key, **json.loads(self._make_ids_unique(self._state, cluster))})
             else:
-                items.append({**key, **self._check})
+                items.append({**key, **self._check_items[key["pk"]["S"]]})
         return {"Responses": {TABLE: items}}
 
     def get_item(self, **_request: Any) -> Any:
@@ -83,18 +75,24 @@ class FakeAws:
         self.calls["PutItem"] += 1
         return {}
 
-    def update_item(self, **_request: Any) -> Any:
-        """Count the call and discard the changes."""
+    def update_item(self, **request: Any) -> Any:
+        """Count the call, and store the changed attribute if the item is a check item."""
         self.calls["UpdateItem"] += 1
+        if request["Key"]["sk"]["S"] == "check":
+            (name,) = request["ExpressionAttributeNames"].values()
+            (value,) = request["ExpressionAttributeValues"].values()
+            self._check_items[request["Key"]["pk"]["S"]][name] = value
         return {}
 
     def scan_tags(self) -> TagScan:
         """Return each cluster's Elastic IP, associated with its active node."""
         addresses = {}
         for cluster in self.cluster_ids:
-            allocation_id = self._make_ids_unique(self._address.allocation_id, cluster)
+            allocation_id = self._make_ids_unique(builders.ALLOCATION_ID, cluster)
             interface_id = self._make_ids_unique(str(self._address.interface_id), cluster)
-            address = replace(self._address, allocation_id=allocation_id, interface_id=interface_id)
+            address = replace(
+                self._address, floating_ip=ElasticIp(allocation_id, 0), interface_id=interface_id
+            )
             association = Association(str(address.association_id), interface_id, "10.0.0.10")
             addresses[cluster] = TaggedAddresses((address,), {allocation_id: association})
         return TagScan(addresses)
@@ -124,9 +122,9 @@ class FakeAws:
     @property
     def providers(self) -> dict[str, Any]:
         """This fake is also the provider of Elastic IPs."""
-        return {ELASTIC_IP: self}
+        return {ElasticIp.kind: self}
 
-    def dry_run(self, *_target: str) -> str | None:
+    def dry_run(self, *_target: object) -> str | None:
         """Count the dry run and report success."""
         self.calls["AssociateAddress"] += 1
         return None
@@ -158,7 +156,7 @@ def measure_instance_parsing_ms() -> float:
 
 
 def measure_reconciler(clusters: int) -> dict[str, Any]:
-    """Run the reconciler once, and return its CPU time per cluster and its AWS calls."""
+    """Return the CPU time per cluster and the AWS calls of a run in which nothing has changed."""
     aws: Any = FakeAws(clusters)
     arbiter = Arbiter(
         store=DynamoDbStore(aws, TABLE),
@@ -177,6 +175,8 @@ def measure_reconciler(clusters: int) -> dict[str, Any]:
         lambda _: None,
         RecordingMailer(),
     )
+    reconciler.run()  # The first run makes the dry runs, and stores a result for each cluster.
+    aws.calls.clear()
     started_at = time.process_time()
     summary = reconciler.run()
     cpu_ms = (time.process_time() - started_at) * 1000

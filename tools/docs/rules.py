@@ -18,7 +18,7 @@ INTRODUCTION = """# Decision rules
 Use this page to look up a rule ID from `eip-arbiter history` or from the logs. The arbiter
 evaluates the rules for each floating IP in the order shown, and the first rule that applies
 decides. See [Architecture](architecture.md) for the design and
-[rules.py](../../layers/core/src/eip_arbiter/decision/rules.py) for the exact conditions.
+[rules.py](../../layers/core/python/eip_arbiter/decision/rules.py) for the exact conditions.
 
 - A node *claims* an IP by reporting that Pacemaker is starting or running the service on that node.
 - A *witness* is a confirmed member that reports that another member starts or runs the service.

@@ -28,11 +28,9 @@ from tools.lab.simulated.node import LAUNCHER
 ROOT = Path(__file__).parents[2]
 CLUSTER_ID = "web"
 OVERLAY_IP = "10.99.0.10"
-ARBITRATION_FUNCTIONS = ("Arbitration", "ArbitrationUrgent")
-"""The functions that receive reports via EventBridge and via the function URL."""
 _STATUS_ATTEMPTS, _STATUS_PAUSE_SECONDS = 10, 0.5
 AGENT_PATH = os.pathsep.join(
-    [str(ROOT / "node_agent" / "src"), str(ROOT / "layers" / "contract" / "src")]
+    [str(ROOT / "node_agent" / "src"), str(ROOT / "layers" / "contract" / "python")]
 )
 PAGE = Path(page.__file__).resolve()
 

@@ -1,1 +1,1 @@
-"""Reproducible release builds (`make release`), and `make deploy` and `make remove`."""
+"""Reproducible release builds (`make release`)."""

@@ -13,7 +13,6 @@ import tempfile
 import time
 from pathlib import Path
 
-from tools.interpreters import find_interpreter
 from tools.release import sbom, stack
 
 ROOT = Path(__file__).parents[2]
@@ -40,7 +39,6 @@ def main() -> int:
     folder = arguments.folder.resolve()
     folder.parent.mkdir(parents=True, exist_ok=True)
     try:
-        os.environ["LAYER_PYTHON"] = find_layer_python()
         key = check_signing_key(arguments.sign) if arguments.sign else None
         # Build in a sibling folder, to keep the previous release until the new one is complete.
         with tempfile.TemporaryDirectory(prefix=".release-", dir=folder.parent) as work:
@@ -59,17 +57,6 @@ def main() -> int:
         if path.is_file():
             sys.stdout.write(f"{path.stat().st_size:10,}  {path.relative_to(folder)}\n")
     return 0
-
-
-def find_layer_python() -> str:
-    """Return the interpreter that precompiles the layers, or raise `ReleaseError`."""
-    python = os.environ.get("LAYER_PYTHON") or find_interpreter(stack.LAMBDA_PYTHON)
-    if not python:
-        raise ReleaseError(
-            f"Python {stack.LAMBDA_PYTHON} is required to precompile the Lambda layers. "
-            f"Install it so that python{stack.LAMBDA_PYTHON} is on the PATH."
-        )
-    return python
 
 
 def check_tag(tag: str, version: str) -> None:
@@ -147,8 +134,6 @@ def build_release(source: Path, folder: Path, sam: Path, key: str | None) -> str
     pip = (sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", "--no-build-isolation")
     _run(*pip, "--wheel-dir", folder, source / "cli")
     _run(sam, "build", "--build-dir", source / "built", folder=source)
-    if uncompiled := stack.find_uncompiled_modules(source / "built"):
-        raise ReleaseError(f"{uncompiled[0]} was not precompiled with Python {stack.LAMBDA_PYTHON}")
     stack.pack(source / "built/template.yaml", source, folder / "stack", version)
     sbom.write(folder, version)
     if key:

@@ -22,7 +22,7 @@ Component = dict[str, Any]
 
 def write(release: Path, version: str) -> None:
     """Write the SBOM for the files in a release folder into that folder."""
-    (vendored,) = (release / "stack").glob("vendor-*.zip")
+    (vendored,) = (release / "stack").glob("powertools-*.zip")
     (wheel,) = release.glob("*.whl")
     (cli_metadata,) = _read_metadata(wheel)
     libraries = {

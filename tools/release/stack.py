@@ -16,15 +16,12 @@ from typing import Any
 
 import yaml
 
-LAMBDA_PYTHON = "3.13"
-"""The Python version of the functions' runtime in template.yaml."""
 _CODE_PROPERTIES = {
     "AWS::Serverless::Function": "CodeUri",
     "AWS::Serverless::LayerVersion": "ContentUri",
 }
 _PIP_RECORDS = {"INSTALLER", "RECORD", "REQUESTED"}
 """Installation records that vary between pip versions, and so are excluded from the archives."""
-FUNCTION_URL_TYPE = "AWS::Lambda::Url"
 
 Template = dict[str, Any]
 
@@ -43,16 +40,6 @@ def pack(built: Path, source: Path, folder: Path, version: str) -> None:
     archives = _pack_code(template, built.parent, folder)
     _dump(build_bucket_template(template, archives, version), folder / "template.yaml")
     shutil.copyfile(source / "LICENSE", folder / "LICENSE")
-
-
-def find_uncompiled_modules(built: Path) -> list[Path]:
-    """Return the modules that lack bytecode for Lambda's Python, given a folder of built layers."""
-    suffix = f".cpython-{LAMBDA_PYTHON.replace('.', '')}.pyc"
-    return [
-        module.relative_to(built)
-        for module in sorted(built.glob("*/python/**/*.py"))
-        if not (module.parent / "__pycache__" / (module.stem + suffix)).exists()
-    ]
 
 
 def build_bucket_template(template: Template, archives: dict[str, str], version: str) -> Template:
@@ -97,37 +84,6 @@ def build_bucket_template(template: Template, archives: dict[str, str], version:
     }
 
 
-def remove_function_url(template: Template) -> Template:
-    """Return a copy of the template without the function URL and its condition."""
-    false_conditions = {
-        resource["Condition"]
-        for resource in template["Resources"].values()
-        if resource["Type"] == FUNCTION_URL_TYPE
-    }
-    supported = {
-        name: resource
-        for name, resource in template["Resources"].items()
-        if resource["Type"] != FUNCTION_URL_TYPE
-    }
-    resolved: Template = _resolve_as_false(false_conditions, {**template, "Resources": supported})
-    resolved["Conditions"] = {
-        name: rule for name, rule in template["Conditions"].items() if name not in false_conditions
-    }
-    return resolved
-
-
-def _resolve_as_false(conditions: set[str], part: Any) -> Any:
-    """Return a template fragment with each Fn::If on `conditions` replaced by its false branch."""
-    if isinstance(part, list):
-        return [_resolve_as_false(conditions, item) for item in part]
-    if not isinstance(part, dict):
-        return part
-    choice = part.get("Fn::If")
-    if choice and choice[0] in conditions:
-        return _resolve_as_false(conditions, choice[2])
-    return {name: _resolve_as_false(conditions, value) for name, value in part.items()}
-
-
 def _set_code_locations(template: Template, location: Callable[[str], Any]) -> Template:
     """Return the template with the code of each function and layer at `location(logical_id)`."""
     resources = {}
@@ -155,7 +111,7 @@ def _pack_code(template: Template, built: Path, folder: Path) -> dict[str, str]:
 
 
 def build_archive(code: Path) -> bytes:
-    """Return a reproducible zip file of a function's folder or a built layer."""
+    """Return a reproducible zip file of the folder of a function or a layer."""
     file = io.BytesIO()
     # Compression would break reproducibility, because its output depends on the zlib version.
     with zipfile.ZipFile(file, "w", zipfile.ZIP_STORED) as archive:

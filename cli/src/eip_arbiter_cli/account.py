@@ -172,6 +172,16 @@ class Account:
         _, partition, _, _, account_id, *_ = self.node_policy_arn.split(":")
         return f"arn:{partition}:ec2:{self.control_plane.region_name}:{account_id}"
 
+    @property
+    def region_option(self) -> str:
+        """Return the option that makes a suggested `aws` command use the stack's region."""
+        return f"--region {self.control_plane.region_name}"
+
+    @property
+    def members(self) -> dict[str, Any]:
+        """Return the nodes in the arbiter's status, by instance ID."""
+        return {member["instance"]: member for member in self.status["nodes"]}
+
     def call(
         self, service: str, operation: str, *, none_if: str = "", empty_if: str = "", **params: Any
     ) -> Any:
@@ -239,8 +249,8 @@ class Account:
         return {ip: item for item in items if (ip := item.get("PublicIp") or item.get("CarrierIp"))}
 
     def find_route_tables(self, nodes: Sequence[Ec2Object]) -> list[Ec2Object]:
-        """Return all route tables in the nodes' VPCs."""
-        vpc_filter = {"vpc-id": sorted({node["VpcId"] for node in nodes})}
+        """Return all route tables in the nodes' VPCs, or in the region if `nodes` is empty."""
+        vpc_filter = {"vpc-id": sorted({node["VpcId"] for node in nodes})} if nodes else {}
         return self.describe("route_tables", "RouteTables", vpc_filter)
 
     def get_role_name(self, instance: Ec2Object) -> str:

@@ -290,7 +290,7 @@ class ControlPlane:
                 message = f"{response['reason']}. Run the same command with `failover` instead."
                 raise CommandError(message, ExitCode.REFUSED)
             if code == "unknown_cluster":
-                message = self._suggest_clusters(fields["cluster"]) or message
+                message = self._explain_unknown_cluster(fields["cluster"])
                 raise UnknownClusterError(message, ExitCode.REFUSED)
             raise CommandError(message, ExitCode.REFUSED)
         return response
@@ -341,16 +341,20 @@ class ControlPlane:
         except UnknownClusterError:
             return {"nodes": [], "instances": [], "addresses": []}
 
-    def _suggest_clusters(self, unknown_name: str) -> str | None:
-        """Return an error message that rejects `unknown_name` and lists the known clusters.
+    def _explain_unknown_cluster(self, cluster: str) -> str:
+        """Return the error message for a mistyped name, or for a cluster that has just joined.
 
-        Return None if the stack has no clusters or the `list` request fails.
+        The two cases look the same, because the first report of a node registers a cluster.
         """
+        message = (
+            f"No node of {cluster!r} has reported yet. After `join`, install the agent and wait "
+            "a minute. If this error persists, run `sudo eip-agent doctor` on a node."
+        )
         try:
             names = format_cluster_names(self.send("list", limit=MAX_SUGGESTED_CLUSTERS))
         except CommandError:
-            return None
-        return f"Unknown cluster {unknown_name!r}. Known clusters: {names}" if names else None
+            return message
+        return f"{message} Known clusters: {names}" if names else message
 
     def _invoke(self, action: str, payload: Mapping[str, Any]) -> dict[str, Any]:
         """Invoke the API function with the payload and return the decoded JSON response.
@@ -387,7 +391,7 @@ class ControlPlane:
         logger.debug("API response body=%s", json.dumps(body))
         if response.get("FunctionError") or not isinstance(body, dict):
             details = body.get("errorMessage", body) if isinstance(body, dict) else body
-            command = f"aws logs tail /aws/lambda/{self.stack_name}-api --since 15m"
+            command = f"aws logs tail /aws/lambda/{self.stack_name} --since 15m"
             command += f" --region {self.region_name}"
             command += f" --profile {shlex.quote(self.profile)}" if self.profile else ""
             raise AwsFailureError(

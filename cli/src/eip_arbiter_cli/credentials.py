@@ -4,7 +4,7 @@ botocore loads and refreshes credentials in the middle of a call. A failure then
 of that call, or is a plain exception such as `RuntimeError`. `Session` therefore gets the
 credentials in a separate step before each call.
 
-`make deploy` and `make acceptance` also use this module, so it must depend only on boto3.
+`make acceptance` also uses this module, so it must depend only on boto3.
 """
 
 from __future__ import annotations

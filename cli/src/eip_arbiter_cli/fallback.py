@@ -3,6 +3,7 @@
 Each cluster has its own inline policy on its nodes' IAM roles. That policy is also the record of
 the user's choice: a cluster that has joined and has no such policy has no fallback. A tag would be
 a weaker record, because anyone who may edit tags could make the next `join` grant permissions.
+If all members still report that their fallback is on, another tool has removed the policy.
 
 The Terraform module and the example cluster create the same policy under the same name.
 """
@@ -58,18 +59,22 @@ class Role:
 
 
 def choose_default(
-    roles: Sequence[Role], table_ids: Collection[str], *, is_new_cluster: bool
+    roles: Sequence[Role], table_ids: Collection[str], *, is_new_cluster: bool, is_reported: bool
 ) -> bool | None:
     """Return whether the fallback is on if the user passes no option, or None if they must choose.
 
     A cluster keeps its earlier choice. A new cluster gets the fallback if IAM can limit it to the
     cluster's own addresses. The user must choose if `join` would extend a permission that IAM
     cannot limit to another route table or another cluster.
+
+    `is_reported` is True if all members report that their fallback is on. A policy that is missing
+    then counts as a policy without route tables, so a report never grants an unlimited permission.
     """
     if any(role.is_new and role.has_other_policy for role in roles):
         return None
     newly_shared = any(role.other_user and role.policy is None for role in roles)
-    if policies := [role.policy for role in roles if role.policy is not None]:
+    policies = [role.policy for role in roles if role.policy is not None]
+    if policies or is_reported:
         permitted = {table_id for policy in policies for table_id in _list_tables(policy)}
         return None if newly_shared or not permitted.issuperset(table_ids) else True
     return is_new_cluster and not table_ids and not newly_shared
@@ -102,10 +107,13 @@ class FallbackPlanner:
             PreconditionError: The user must pass an option, or the fallback cannot work.
         """
         account, roles = self.account, self._read_roles()
-        default = choose_default(roles, self.table_ids, is_new_cluster=self.is_new_cluster)
+        is_reported = {member.get("has_fallback") for member in account.members.values()} == {True}
+        default = choose_default(
+            roles, self.table_ids, is_new_cluster=self.is_new_cluster, is_reported=is_reported
+        )
         is_enabled = default if option is None else option
         # The stack has a `RouteTablesRole` if another account owns the route tables.
-        if self.table_ids and account.control_plane.parameters.get("RouteTablesRole"):
+        if self.table_ids and account.control_plane.outputs.get("RouteTablesRole"):
             if is_enabled is not False:
                 raise PreconditionError(
                     "The fallback cannot move an overlay IP in a shared VPC, because the nodes "
@@ -138,7 +146,10 @@ class FallbackPlanner:
             policies = _list_policies(account, name)
             other_policies = [f"the policy {item}" for item in policies if item != own_name]
             other_users = [*map(format_instance, other_nodes.get(name, ())), *other_policies]
-            has_joined = any(TAG_CLUSTER in get_tags(node) for node in group)
+            has_joined = any(
+                TAG_CLUSTER in get_tags(node) or node["InstanceId"] in account.members
+                for node in group
+            )
             role = Role(
                 name=name,
                 policy=_read_policy(account, name) if own_name in policies else None,

@@ -7,8 +7,8 @@ from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from ipaddress import ip_network
-from itertools import count
+from ipaddress import ip_interface, ip_network
+from itertools import count, product
 from typing import Any
 
 from eip_arbiter_cli.account import (
@@ -53,6 +53,34 @@ _DESTINATION_KEYS = (*_CIDR_KEYS, "DestinationPrefixListId")
 """All fields in which an EC2 route can have its destination."""
 _SEVERAL_ADDRESSES_HINT = "See 'Several addresses' in docs/nodes.md."
 """The remediation for nodes that have too few private IPs for their Elastic IPs."""
+_SUPPORTED_ADDRESSES = (
+    "Pass an Elastic IP of the stack's region, which may map to a secondary private IP, or an "
+    "overlay IP, which is a single IP address outside the VPC's range."
+)
+"""The remediation for an address that cannot be a floating IP."""
+
+
+def check_addresses(
+    account: Account, addresses: Sequence[str], instance_ids: Collection[str]
+) -> None:
+    """Raise PreconditionError if an --address value can be neither an Elastic nor an overlay IP.
+
+    `instance_ids` are the --node values. They may be incomplete or wrong, because this check comes
+    before all others, so that the user is not asked for arguments that cannot help.
+    """
+    elastic_ips = account.find_elastic_ips() if addresses else {}
+    known = {*elastic_ips, *(item.get("AllocationId") for item in elastic_ips.values())}
+    destinations = [_parse_destination(address) for address in addresses if address not in known]
+    if not destinations:
+        return
+    nodes = account.find_instances_by_id({*account.members, *instance_ids})
+    for table, destination in product(account.find_route_tables(nodes), destinations):
+        if block := _find_vpc_block(destination, table):
+            raise PreconditionError(
+                "A private IP of the VPC, such as a secondary private IP, is not supported: "
+                f"{destination.partition('/')[0]} is in the range {block} of {table['VpcId']}. "
+                + _SUPPORTED_ADDRESSES
+            )
 
 
 def check_cluster(account: Account, label: str, cluster: str | None) -> None:
@@ -154,6 +182,7 @@ class JoinPlanner:
                 self._plan_elastic_ip(address, resource)
             else:
                 self._plan_overlay_ip(address, resource, table_ids)
+        self._plan_lost_address_tags(old_resources.keys() - requested.keys())
         self._check_unique_resources()
         # The private IPs depend on the addresses' settings, but must be tagged before them.
         address_changes = self.account.changes[node_change_count:]
@@ -263,7 +292,8 @@ class JoinPlanner:
                 f"{format_instance(node)} has no IAM role. Create an instance profile with a role "
                 "for EC2 (it needs no policy). You need ec2:AssociateIamInstanceProfile and "
                 "iam:PassRole to attach it. Run: aws ec2 associate-iam-instance-profile "
-                f"--instance-id {node['InstanceId']} --iam-instance-profile Name=PROFILE"
+                f"--instance-id {node['InstanceId']} --iam-instance-profile Name=PROFILE "
+                + self.account.region_option
             )
         for role in (role for role in nodes_by_role if not self.account.has_node_policy(role)):
             description = f"attach the stack's node policy to the role {role}"
@@ -320,9 +350,10 @@ class JoinPlanner:
     def _plan_nodes(self, addresses: set[str]) -> None:
         """Choose each node's network interface for the addresses, and plan the nodes' tags.
 
-        If a node has the tag `TAG_INTERFACE`, the node keeps the interface in that tag. All other
-        nodes use the same device index as the interfaces that the cluster already uses (the lowest
-        index, if they differ). If the cluster uses no interface yet, they use the primary one.
+        If a node has the tag `TAG_INTERFACE`, the node keeps the interface in that tag. A node that
+        has lost the tag keeps the secondary interface that the arbiter uses. All other nodes use
+        the same device index as the interfaces that the cluster already uses (the lowest index, if
+        they differ). If the cluster uses no interface yet, they use the primary one.
         """
         cluster_tag = {TAG_CLUSTER: self.account.cluster}
         # An interface is in use if it has one of the addresses or if a node's tag names it.
@@ -342,6 +373,9 @@ class JoinPlanner:
             tags = get_tags(node)
             devices = index_interfaces(node)
             interface = by_id.get(tags.get(TAG_INTERFACE, ""))
+            registered_id = self.account.members.get(node["InstanceId"], {}).get("interface", "")
+            if interface is None and by_id.get(registered_id) is not devices.get(0):
+                interface = by_id.get(registered_id)
             if interface not in node["NetworkInterfaces"]:
                 interface = devices.get(device_index)
             if interface is None:
@@ -479,12 +513,11 @@ class JoinPlanner:
             )
         if len({node["VpcId"] for node in self.nodes}) > 1:
             raise PreconditionError("An overlay IP requires all nodes to be in the same VPC")
-        if block := _find_vpc_block(destination, tables[selected[0]]):
-            problem = f"{destination} is in the VPC's range {block}"
-            raise PreconditionError(f"{problem}. Choose an overlay IP outside that range.")
         if control_plane.parameters.get("EnableOverlayIps") != "true":
-            command = 'make deploy ARGS="--parameter-overrides EnableOverlayIps=true"'
-            raise PreconditionError(f"Overlay IPs are not enabled in the stack. Run: {command}")
+            raise PreconditionError(
+                "Overlay IPs are not enabled in the stack. Deploy it again with "
+                "EnableOverlayIps=true. Run: sam build && sam deploy --guided"
+            )
         current: dict[str, str] = next(iter(declarations.values()), {})
         # If no table declares the address yet, `current` is empty. The check must still run once,
         # because it also verifies where the address's existing routes point.
@@ -501,16 +534,28 @@ class JoinPlanner:
         desired = {TAG_ROUTES: "yes", TAG_ROUTE_PREFIX + destination: tag_value}
         # The stack has a `RouteTablesRole` if another account owns the route tables. This command
         # cannot tag the tables in that account, so the user must do it.
-        if control_plane.parameters.get("RouteTablesRole"):
+        if control_plane.outputs.get("RouteTablesRole"):
             tags = " ".join(f"'Key={key},Value={value}'" for key, value in desired.items())
             self.warnings.append(
                 "Another account owns the route tables. If they are not tagged yet, tag them in "
                 "that account. You need ec2:CreateTags. "
-                f"Run: aws ec2 create-tags --resources {' '.join(selected)} --tags {tags}"
+                f"Run: aws ec2 create-tags --resources {' '.join(selected)} --tags {tags} "
+                + self.account.region_option
             )
         else:
             current_tags = {table_id: get_tags(tables[table_id]) for table_id in selected}
             self._plan_tags(", ".join(selected), current_tags, desired)
+
+    def _plan_lost_address_tags(self, addresses: Collection[str]) -> None:
+        """Plan to restore the tags of addresses that the cluster already has.
+
+        A released Elastic IP, or an overlay IP without a route, has nothing that could be tagged.
+        """
+        for address in sorted(addresses):
+            if address in self.elastic_ips:
+                self._plan_elastic_ip(address, None)
+            elif self._find_targets(address):
+                self._plan_overlay_ip(address, None, ())
 
     def _check_unique_resources(self) -> None:
         """Raise PreconditionError if two addresses have the same resource ID."""
@@ -524,8 +569,7 @@ class JoinPlanner:
         self, node: Ec2Object, old_resources: Mapping[str, str]
     ) -> dict[str, str]:
         """Return the private IPs in a node's tags or else in the arbiter's state, by Elastic IP."""
-        members = {member["instance"]: member for member in self.account.status["nodes"]}
-        stored = members.get(node["InstanceId"], {}).get("private_ips", {})
+        stored = self.account.members.get(node["InstanceId"], {}).get("private_ips", {})
         assigned = list_private_ips(self.interfaces[node["InstanceId"]])
         recorded = {}
         for ip, index in self.private_ip_indexes.items():
@@ -582,7 +626,7 @@ class JoinPlanner:
                 self.warnings.append(
                     f"{name} has several secondary private IPs, and {ip} will use {private_ip}. "
                     "If the service listens on another one, name that IP in a tag. "
-                    + advise_tagging(instance_id, resource)
+                    + advise_tagging(self.account, instance_id, resource)
                 )
             if private_ip != assigned[0]:
                 desired[TAG_PRIVATE_IP_PREFIX + resource] = private_ip
@@ -600,9 +644,9 @@ class JoinPlanner:
                 f"{problem} If awsvip moves {address['PrivateIpAddress']} between the nodes, the "
                 "Elastic IP moves with it, so the arbiter cannot control the Elastic IP. In that "
                 "case, see 'Clusters with awsvip' in docs/migrate.md. Otherwise, give the node "
-                f"its own secondary private IP. {advise_assigning(interface, None)}"
+                f"its own secondary private IP. {advise_assigning(self.account, interface, None)}"
             )
-        self.warnings.append(f"{problem} {advise_assigning(interface, private_ip)}")
+        self.warnings.append(f"{problem} {advise_assigning(self.account, interface, private_ip)}")
 
     def _check_failover_readiness(self) -> None:
         """Add a warning for each problem that would affect a failover but can be fixed later.
@@ -649,11 +693,13 @@ def _parse_destination(address: str) -> str:
     """
     if address.startswith("pl-"):
         return address
+    problem = f"{address} is not supported"
     with suppress(ValueError):
-        if (network := ip_network(address)).num_addresses == 1:
-            return str(network)
-    message = f"{address} is neither a single IP address nor an Elastic IP in the stack's region"
-    raise PreconditionError(message)
+        if (parsed := ip_interface(address)).ip.is_unspecified:
+            problem = f"A default route ({address}) is not supported"
+        elif parsed.network.num_addresses == 1:
+            return str(parsed.network)
+    raise PreconditionError(f"{problem}. {_SUPPORTED_ADDRESSES}")
 
 
 def _find_vpc_block(destination: str, table: Ec2Object) -> str:

@@ -19,6 +19,7 @@ of the route tables from all accounts but the owner.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from itertools import zip_longest
 from pathlib import Path
@@ -43,8 +44,22 @@ from eip_arbiter_cli.account import (
     sanitize_tag,
 )
 from eip_arbiter_cli.client import AccessDeniedError, CommandError, ExitCode, get_operator_name
-from eip_arbiter_cli.join_plan import JoinPlanner, check_cluster, index_registered_addresses
+from eip_arbiter_cli.join_plan import (
+    JoinPlanner,
+    check_addresses,
+    check_cluster,
+    index_registered_addresses,
+)
 from eip_arbiter_cli.options import Context, global_options_and_context
+
+_TERRAFORM_NOTE = """\
+NOTE: If Terraform or another tool manages these resources, its next run (`terraform apply`) can
+remove the tags and IAM policies of `join`, which stops failover. To prevent that:
+  - Add ignore_tags { key_prefixes = ["eip-arbiter:"] } to the AWS provider.
+  - Do not use managed_policy_arns, inline_policy or *_exclusive resources for the nodes' role.
+  - For an overlay IP, set source_dest_check = false on the nodes.
+To restore them, run `join` again. See 'Terraform' in docs/deploy.md, which also has a module."""
+"""What the user must know before `join` changes resources that another tool might own."""
 
 
 @click.command()
@@ -78,7 +93,8 @@ def join(context: Context, /, cluster: str, **arguments: Any) -> None:
     existing cluster keeps its setting.
 
     This command does not move any address. It authorizes only the cluster's members and the
-    instances that you pass with --node.
+    instances that you pass with --node. Run it again to restore tags and IAM policies that another
+    tool, such as Terraform, has removed.
 
     \b
     Examples:
@@ -92,6 +108,7 @@ def join(context: Context, /, cluster: str, **arguments: Any) -> None:
     if len(resources) > len(addresses):
         raise CommandError("Each --resource requires an --address", ExitCode.USAGE)
     account = Account(context, cluster)
+    check_addresses(account, addresses, arguments["node"])
     planner = JoinPlanner(account, _find_nodes(account, arguments["node"]))
     _check_nodes(account, planner.nodes)
     pairs = list(zip_longest(addresses, resources))
@@ -101,9 +118,15 @@ def join(context: Context, /, cluster: str, **arguments: Any) -> None:
     settings = planner.build_agent_settings()
     installer_file = installer.build_installer(settings)
     notes = delivery.plan(paste=arguments["paste"])
+    notes += [_TERRAFORM_NOTE] if account.changes else []
     notes += [f"WARNING: {warning}" for warning in planner.warnings]
     changes = account.confirm_and_apply(notes, yes=arguments["yes"])
     message, result = delivery.deliver(installer_file)
+    if account.members:
+        # The arbiter cannot see the tags of an interface, so it would keep a denied dry run for up
+        # to a day. `doctor` repeats the dry runs. If it fails, the message below suggests it.
+        with suppress(CommandError):
+            context.control_plane.send("doctor", cluster=cluster)
     if is_set_up:
         message += " Next, run `sudo eip-agent doctor` on each node."
     else:
@@ -139,7 +162,7 @@ def _find_nodes(
             part of the result has the cluster's tag.
     """
     tagged = account.find_instances({f"tag:{TAG_CLUSTER}": [account.cluster]})
-    accepted_ids = {member["instance"] for member in account.status["nodes"]}.union(instance_ids)
+    accepted_ids = {*account.members, *instance_ids}
     instances = tagged + account.find_instances_by_id(accepted_ids)
     nodes = {node["InstanceId"]: node for node in instances}
     if missing := [instance_id for instance_id in instance_ids if instance_id not in nodes]:
@@ -166,7 +189,8 @@ def _check_nodes(account: Account, nodes: Sequence[Ec2Object]) -> None:
                 f"The agent needs instance metadata, which is disabled on {format_instance(node)}. "
                 "You need ec2:ModifyInstanceMetadataOptions. "
                 "Run: aws ec2 modify-instance-metadata-options "
-                f"--instance-id {node['InstanceId']} --http-endpoint enabled"
+                f"--instance-id {node['InstanceId']} --http-endpoint enabled "
+                + account.region_option
             )
 
 
@@ -207,7 +231,7 @@ def leave(context: Context, /, cluster: str, node: Sequence[str], yes: bool, **f
         changes = account.confirm_and_apply(notes, yes=yes)
         context.control_plane.send("leave", **fields)
         message = f"{cluster} has left the arbiter. Its addresses and routes are unchanged."
-    message += " To delete the stack after the last cluster has left, run: make remove"
+    message += " After the last cluster has left, you can delete the stack with `sam delete`."
     context.print_result({"outcome": "ok", "changes": changes, "message": message})
 
 
@@ -323,7 +347,7 @@ def _plan_untag_route_tables(account: Account) -> list[str]:
     pattern = f"{TAG_ROUTE_PREFIX}*"
     # The stack has a `RouteTablesRole` if another account owns the route tables. This command
     # cannot change the tags in that account.
-    if account.control_plane.parameters.get("RouteTablesRole"):
+    if account.control_plane.outputs.get("RouteTablesRole"):
         return [f"WARNING: Ask the VPC's owner to remove the {pattern} tags of {account.cluster}."]
     for table in account.describe("route_tables", "RouteTables", {"tag-key": [pattern]}):
         overlay_ips = parse_route_tags(table)

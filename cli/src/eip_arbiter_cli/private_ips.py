@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from eip_arbiter_cli.account import TAG_PRIVATE_IP_PREFIX, Ec2Object, list_private_ips
+from eip_arbiter_cli.account import TAG_PRIVATE_IP_PREFIX, Account, Ec2Object, list_private_ips
 
 
 def choose_private_ips(
@@ -76,7 +76,7 @@ def _is_on_secondary_ip(address: Ec2Object, interface: Ec2Object) -> bool:
     )
 
 
-def advise_assigning(interface: Ec2Object, private_ip: str | None) -> str:
+def advise_assigning(account: Account, interface: Ec2Object, private_ip: str | None) -> str:
     """Return the advice to assign a private IP to an interface. With None, EC2 picks the IP."""
     option = (
         f"--private-ip-addresses {private_ip}"
@@ -86,13 +86,13 @@ def advise_assigning(interface: Ec2Object, private_ip: str | None) -> str:
     return (
         "Assign the IP, and then repeat `join`. "
         "You need ec2:AssignPrivateIpAddresses. Run: aws ec2 assign-private-ip-addresses "
-        f"--network-interface-id {interface['NetworkInterfaceId']} {option}"
+        f"--network-interface-id {interface['NetworkInterfaceId']} {option} {account.region_option}"
     )
 
 
-def advise_tagging(instance_id: str, resource: str) -> str:
+def advise_tagging(account: Account, instance_id: str, resource: str) -> str:
     """Return the advice to choose an instance's private IP for a resource."""
     return (
         f"You need ec2:CreateTags. Run: aws ec2 create-tags --resources {instance_id} "
-        f"--tags Key={TAG_PRIVATE_IP_PREFIX}{resource},Value=PRIVATE-IP"
+        f"--tags Key={TAG_PRIVATE_IP_PREFIX}{resource},Value=PRIVATE-IP {account.region_option}"
     )

@@ -1,5 +1,5 @@
 variable "name" {
-  description = "The stack's name. The bus, the dashboard and the log groups are named after it."
+  description = "The stack's name. The bus, the dashboard and the log group are named after it."
   type        = string
   default     = "eip-arbiter"
 

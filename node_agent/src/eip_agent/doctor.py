@@ -19,7 +19,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Callable
 
-from eip_contract.state import ClusterStatus, get_private_ip
+from eip_contract.state import ClusterStatus, ElasticIp, OverlayIp, get_private_ip
 
 from eip_agent import __version__, fallback
 from eip_agent.arbiter import AwsArbiterClient
@@ -208,10 +208,10 @@ def find_absent_ip(
     """
     address, node = status.addresses[resource], status.node(instance_id)
     private_ips = node.private_ips or ()
-    if not address.elastic_ip:
+    if isinstance(address.floating_ip, OverlayIp):
         ip = "" if address.ip.startswith(_PREFIX_LIST) else address.ip
     elif (node.primary_private_ip or get_private_ip(private_ips, 0)) in local_ips:
-        ip = get_private_ip(private_ips, address.private_ip_index)
+        ip = get_private_ip(private_ips, address.floating_ip.private_ip_index)
     else:
         ip = ""
     return "" if ip in local_ips else ip
@@ -300,8 +300,11 @@ def check_route(
         return Finding(Level.FAILURE, check, f"{title} does not respond", remediation)
     private_ips = status.node(instance_id).private_ips or ()
     is_public_ipv4 = ":" not in endpoint_ip and not is_vpc_address(endpoint_ip)
-    for address in (each for each in status.addresses.values() if each.elastic_ip):
-        if is_public_ipv4 and source_ip == get_private_ip(private_ips, address.private_ip_index):
+    for address in status.addresses.values():
+        ip = address.floating_ip
+        if not isinstance(ip, ElasticIp):
+            continue
+        if is_public_ipv4 and source_ip == get_private_ip(private_ips, ip.private_ip_index):
             message = (
                 f"this node reaches {title} via the public IP of {source_ip}, to which "
                 f"{address.ip} maps. After that IP moves away, the node may be unable to {purpose}"

@@ -287,14 +287,13 @@ def reduce_status(status: ClusterStatus, instance_id: str, *, has_peer: bool) ->
         name: AddressStatus(
             name,
             address.ip,
+            address.floating_ip,
             holder=None,
             term=0,
             phase=SETTLED,
             request_id=None,
             request_target=None,
             request_until_ms=0,
-            private_ip_index=address.private_ip_index,
-            allocation_id=address.allocation_id,
             is_foreign=address.is_foreign,
         )
         for name, address in status.addresses.items()

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import math
 
+from eip_contract.state import ElasticIp
+
 from eip_agent import fallback
 from eip_agent.changes import plan_changes
 from eip_agent.failover_request import is_prediction_current
@@ -105,7 +107,7 @@ def schedule_metadata(snapshot: Snapshot) -> float:
     is_changing = snapshot.claims or any(
         (address.ip in (snapshot.public_ips or ())) != snapshot.is_holder(name)
         for name, address in snapshot.addresses.items()
-        if address.elastic_ip
+        if isinstance(address.floating_ip, ElasticIp)
     )
     is_fast = is_changing or snapshot.errors[Task.METADATA]
     return snapshot.started_at[Task.METADATA] + (FAST_SECONDS if is_fast else STEADY_SECONDS)

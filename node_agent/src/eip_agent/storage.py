@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import asdict
 from typing import Any, Protocol
 
-from eip_contract.state import AddressStatus, ClusterStatus, NodeStatus
+from eip_contract.state import AddressStatus, ClusterStatus, NodeStatus, read_floating_ip
 from eip_contract.validation import PARSE_ERRORS
 
 from eip_agent.config import Settings
@@ -71,10 +71,15 @@ def _encode(state: SavedState) -> dict[str, Any]:
 
 
 def _decode(document: Mapping[str, Any]) -> SavedState:
-    addresses = {name: AddressStatus(**fields) for name, fields in document["addresses"].items()}
+    addresses = {name: _decode_address(fields) for name, fields in document["addresses"].items()}
     nodes = {instance_id: _decode_node(fields) for instance_id, fields in document["nodes"].items()}
     status = ClusterStatus(0, addresses, nodes, members=tuple(document["members"]))
     return SavedState(status, {name: int(at_ms) for name, at_ms in document["moves"].items()})
+
+
+def _decode_address(fields: Mapping[str, Any]) -> AddressStatus:
+    values: dict[str, Any] = {**fields, "floating_ip": read_floating_ip(fields["floating_ip"])}
+    return AddressStatus(**values)
 
 
 def _decode_node(fields: Mapping[str, Any]) -> NodeStatus:

@@ -1,4 +1,4 @@
-"""The `aws` commands of the runbook and of `doctor` run as printed and resolve the problem."""
+"""The commands of the runbook and of `doctor` run as printed and resolve the problem."""
 
 from __future__ import annotations
 
@@ -9,12 +9,17 @@ from dataclasses import replace
 
 import pytest
 from eip_arbiter.decision.liveness import shutdown_state
+from eip_arbiter_cli.client import ExitCode
 
 from tests import ROOT
 from tests.e2e.cli.test_manual_move import run_aws_cli
+from tests.e2e.cli.test_onboarding import fake_installer, join_args, reset_setup
+from tests.support.cli_fixtures import Run
 from tests.support.cluster_driver import Cluster
 from tests.support.local_reconciler import LocalReconciler
 from tools.lab.mailbox import Email, Mailbox
+
+__all__ = ["fake_installer"]
 
 
 class OnCall:
@@ -80,8 +85,9 @@ def test_command_in_the_runbook_starts_stopped_instances(cluster: Cluster, is_do
 
 @pytest.mark.parametrize("is_down", [False, True])
 def test_command_from_doctor_restores_the_permission(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, is_down: bool
+    run: Run, cluster: Cluster, monkeypatch: pytest.MonkeyPatch, is_down: bool
 ) -> None:
+    assert run(*join_args(reset_setup(cluster))).status == ExitCode.OK
     on_call, node = OnCall(cluster), cluster.world.nodes["n2"]
     # Apply the function's IAM policy to the in-process arbiter, which sends no session token.
     roles = cluster.aws.context.function_roles
@@ -104,6 +110,6 @@ def test_command_from_doctor_restores_the_permission(
     assert ("EC2 refused to move" if is_down else "UnauthorizedOperation") in email.text
     checks = cluster.local.query("doctor", cluster)["checks"]
     (message,) = (check["message"] for check in checks if check["check"] == "tags")
-    command = message.partition("You need ec2:CreateTags. Run: ")[2]
-    run_aws_cli(cluster, f"{command} --region {cluster.aws.region}")
+    command = message.partition("Run: eip-arbiter ")[2]
+    assert run(*command.split(), "--yes").status == ExitCode.OK
     on_call.wait_for_email(f"Resolved: {cluster.id} ", send_reports)

@@ -79,6 +79,10 @@ class TestQueries:
     def test_problem_leads_to_the_runbook_and_to_a_node_instead_of_back_to_the_cli(
         self, run: Run, web: Cluster, state: str, command: str, kind: str
     ) -> None:
+        web.aws.client("ec2", "lab").create_tags(  # Without this tag, `doctor` suggests `join`.
+            Resources=[web.world.addresses["eip"].allocation_id],
+            Tags=[{"Key": "eip-arbiter:stack", "Value": "eip-arbiter"}],
+        )
         web.send(web.runs("n1", state=state, next_report_within_ms=60_000))
         web.send(web.stands_by("n2", could_run=None, next_report_within_ms=60_000))
         text = run(command, web.id).out
@@ -375,10 +379,8 @@ class TestErrors:
     @pytest.mark.usefixtures("web")
     def test_unknown_cluster_error_lists_the_known_clusters(self, run: Run) -> None:
         result = run("status", "wbe")
-        assert result.err.startswith(
-            "eip-arbiter: refused: Unknown cluster 'wbe'. Known clusters: "
-        )
-        assert "web-" in result.err
+        assert result.err.startswith("eip-arbiter: refused: No node of 'wbe' has reported yet.")
+        assert "web-" in result.err.partition("Known clusters: ")[2]
         assert result.status == 3
 
     def test_options_override_the_environment_which_overrides_the_config_file(

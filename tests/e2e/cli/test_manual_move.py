@@ -18,11 +18,11 @@ from tests.support.prerequisites import require
 def build_command(cluster: Cluster, target: str) -> str:
     """Return the runbook's command that moves the cluster's floating IP to a node."""
     address, node = cluster.address, cluster.snapshot.nodes[cluster.instance(target)]
-    private_ip = node.private_ip(address.private_ip_index)
+    private_ip = node.private_ip(address.floating_ip)
     runbook = (ROOT / "docs/runbook.md").read_text().replace("\\\n", "")
     (template,) = re.findall(r"^aws ec2 associate-address .*", runbook, re.MULTILINE)
     command = Template(template).substitute(
-        ALLOCATION=address.allocation_id, INTERFACE=node.interface_id, PRIVATE_IP=private_ip
+        ALLOCATION=address.id, INTERFACE=node.interface_id, PRIVATE_IP=private_ip
     )
     return f"{command} --region {cluster.aws.region}"
 

@@ -23,7 +23,6 @@ from tests.support.local_reconciler import HEALTHY_GAUGES, LocalReconciler
 from tests.support.stack_fixtures import NewCluster, enable_overlay_ips
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.s3 import Bucket
-from tools.release import deploy
 
 GATEWAY_ROUTE = {"DestinationCidrBlock": "0.0.0.0/0", "GatewayId": "igw-1"}
 VIP = "10.99.0.10"
@@ -269,7 +268,9 @@ def test_join_warns_about_a_guess_and_then_keeps_the_choice_of_the_arbiter(
 ) -> None:
     associate_with_secondary_ip(web)
     assign_private_ips(web, "n2", "10.0.1.40", "10.0.1.50")
-    assert "will use 10.0.1.50" in " ".join(run(*join_args(web)).response["warnings"])
+    warnings = " ".join(run(*join_args(web)).response["warnings"])
+    assert "will use 10.0.1.50" in warnings
+    assert f"Value=PRIVATE-IP --region {web.aws.region}" in warnings
     ec2(web).delete_tags(
         Resources=[web.instance("n2")], Tags=[{"Key": "eip-arbiter:private-ip:eip"}]
     )
@@ -360,7 +361,7 @@ def test_join_reports_each_unmet_precondition_before_any_change(
     assert "--address ADDRESS" in get_join_error(*nodes)
     assert "add --route-table" in get_join_error(*nodes, "--address", "10.99.0.11")
     assert "a single IP address" in get_join_error(*nodes, "--address", "10.99.0.0/24")
-    assert "VPC's range" in get_join_error(
+    assert "10.0.9.9 is in the range 10.0.0.0/16" in get_join_error(
         *nodes, "--address", "10.0.9.9", "--route-table", tables[0]
     )
     with pytest.MonkeyPatch.context() as patch:
@@ -377,6 +378,53 @@ def test_join_reports_each_unmet_precondition_before_any_change(
     other.world.tag("n1", "eip-arbiter:cluster", None)
     no_role = get_join_error("--node", other.instance("n1"), "--address", ip)
     assert f"associate-iam-instance-profile --instance-id {other.instance('n1')}" in no_role
+
+
+@pytest.mark.parametrize(
+    ("address", "expected"),
+    [
+        ("10.0.0.50", "A private IP of the VPC, such as a secondary private IP, is not supported"),
+        (
+            "10.0.9.9/32",
+            "A private IP of the VPC, such as a secondary private IP, is not supported",
+        ),
+        ("10.0.0.50/24", "10.0.0.50/24 is not supported"),
+        ("0.0.0.0/0", "A default route (0.0.0.0/0) is not supported"),
+        ("::/0", "A default route (::/0) is not supported"),
+    ],
+)
+def test_unsupported_address_is_the_first_error(
+    run: Run, web: Cluster, monkeypatch: pytest.MonkeyPatch, address: str, expected: str
+) -> None:
+    assign_private_ips(web, "n1", "10.0.0.50")
+    # Each of these is a reason for another error.
+    monkeypatch.setitem(web.aws.stack.parameters, "EnableOverlayIps", "false")
+    web.world.tag("n2", "eip-arbiter:cluster", web.id)
+    for nodes in ([], ["--node", web.instance("n1")]):
+        result = run("join", web.id, "--address", web.public_ip, "--address", address, *nodes)
+        assert result.status == ExitCode.REFUSED
+        assert result.err.startswith(f"eip-arbiter: refused: {expected}")
+        assert "Pass an Elastic IP" in result.err
+
+
+def test_join_explains_terraform_before_it_changes_anything(run: Run, web: Cluster) -> None:
+    result = run(*(arg for arg in join_args(web) if arg != "--yes"))
+    assert read_setup(web) == {}
+    assert "`terraform apply`" in result.err
+    page = (Path(__file__).parents[3] / "docs/deploy.md").read_text()
+    ignore_tags = 'ignore_tags { key_prefixes = ["eip-arbiter:"] }'
+    for advice in (ignore_tags, "managed_policy_arns", "inline_policy", "source_dest_check"):
+        assert (advice in result.err, advice in page) == (True, True), advice
+
+
+@pytest.mark.parametrize("command", ["doctor", "status"])
+def test_cluster_that_has_just_joined_is_not_called_unknown(
+    run: Run, web: Cluster, command: str
+) -> None:
+    assert run(*join_args(web)).status == ExitCode.OK
+    error = run(command, web.id).err
+    assert f"No node of '{web.id}' has reported yet. After `join`, install the agent" in error
+    assert "unknown" not in error.lower()
 
 
 def test_join_tags_a_new_overlay_ip_but_creates_no_route(run: Run, mixed: Cluster) -> None:
@@ -620,11 +668,6 @@ def stop_agents(cluster: Cluster, *nodes: str, minutes_ago: int = 10) -> None:
         cluster.local.deliver(cluster.stands_by(node))
 
 
-def list_clusters_for_stack_removal(aws: AwsEmulator) -> list[str]:
-    target = deploy.Target("eip-arbiter", aws.region, aws.client)
-    return deploy._list_clusters(target, aws.outputs["TableName"]) or []  # noqa: SLF001
-
-
 def test_leave_is_refused_until_each_node_has_stopped_reporting(run: Run, web: Cluster) -> None:
     before = read_setup(join_and_settle(run, web))
     for report in (web.runs("n1"), web.stands_by("n2")):
@@ -657,10 +700,8 @@ def test_leave_removes_the_cluster_resolves_its_alerts_and_allows_rejoining(
     opened, table_id = list(local_reconciler.notifier.records), web.snapshot.table_id
     assert set(local_reconciler.notifier.kinds) == {PROBLEM_OPENED}
     assert web.id in run("list").out
-    assert web.id in list_clusters_for_stack_removal(web.aws)
     assert run("leave", web.id, "--yes", "-m", "why not").status == ExitCode.OK
     assert web.id not in run("list", "--json").out
-    assert web.id not in list_clusters_for_stack_removal(web.aws)
     assert run("doctor", web.id).status == ExitCode.REFUSED
     assert "why not" in run("history", web.id, "--json").out
     assert run("leave", web.id).out.startswith(f"Nothing to remove for {web.id}.")

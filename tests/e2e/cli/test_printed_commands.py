@@ -58,7 +58,7 @@ class AlertChannels:
     @property
     def page(self) -> Any:
         return sanitize_widget(
-            self.aws.invoke("Dashboard", {"cluster": self.cluster.id}).result
+            self.aws.invoke("ReadOnlyApi", {"cluster": self.cluster.id, "widgetContext": {}}).result
         ).root
 
 

@@ -4,6 +4,7 @@ MiniStack has its own implementation of CloudFormation. A deployment shows that 
 template work together, but not that AWS would behave identically. Its EC2 ignores
 AllowReassociation, filters and DryRun, and its CloudFormation lacks AWS::EC2::EIP, Instance and
 SecurityGroupIngress. Failovers and the example cluster are therefore tested on tools.lab.emulator.
+MiniStack does not evaluate FindInMap in a condition, so conditions on `Settings` are always true.
 """
 
 from __future__ import annotations
@@ -52,18 +53,13 @@ class Emulator:
             aws_secret_access_key="test",
         )
 
-    @property
-    def build_dir(self) -> Path:
-        return self.home / "build"
-
-    def sam(self, *arguments: str | Path) -> subprocess.CompletedProcess[str]:
-        """Run the SAM CLI against MiniStack."""
-        return self.run(SAM, *arguments)
-
     def run(
-        self, *command: str | Path, stdin: str = "", unset_prefix: str = "-"
+        self, script: str, folder: Path, stdin: str = "", path: str = os.defpath
     ) -> subprocess.CompletedProcess[str]:
-        """Run a command against MiniStack, without the variables that start with `unset_prefix`."""
+        """Run a shell script in a folder. Its commands `sam` and `aws` use MiniStack.
+
+        The result's `stdout` includes the standard error.
+        """
         # Keep the host's settings for downloading packages, but never use its AWS account.
         inherited = {
             k: v for k, v in os.environ.items() if not k.startswith(("AWS_", "PYTHONPATH"))
@@ -79,33 +75,21 @@ class Emulator:
             "NO_PROXY": "127.0.0.1",
             "SAM_CLI_TELEMETRY": "0",
             "SAM_CLI_POLL_DELAY": "1",
+            "PATH": path,
         }
+        # The AWS CLI in Debian 12 is too old to read AWS_ENDPOINT_URL.
+        commands = f'aws() {{ command aws --endpoint-url {self.url} "$@"; }}\n'
+        commands += f'sam() {{ "{SAM}" "$@"; }}\n'
         return subprocess.run(
-            command,
-            cwd=ROOT,
-            env={k: v for k, v in environment.items() if not k.startswith(unset_prefix)},
+            ["/bin/bash", "-ec", commands + script],
+            cwd=folder,
+            env=environment,
             input=stdin,
-            capture_output=True,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
             text=True,
             check=False,
             timeout=_SAM_SECONDS,
-        )
-
-    def deploy(
-        self, stack: str, template: str = "template.yaml", **parameters: str
-    ) -> subprocess.CompletedProcess[str]:
-        """Run plain `sam deploy` with the repository's samconfig.toml, without prompts."""
-        overrides = [f"{name}={value}" for name, value in parameters.items()]
-        return self.sam(
-            "deploy",
-            *("--stack-name", stack, "--region", REGION, "--no-confirm-changeset"),
-            *(
-                "--template-file",
-                self.build_dir / template,
-                "--config-file",
-                ROOT / "samconfig.toml",
-            ),
-            *(["--parameter-overrides", *overrides] if overrides else []),
         )
 
     def describe_stack(self, name: str) -> Mapping[str, Any]:
@@ -127,7 +111,7 @@ class Emulator:
 
 
 def remove_unsupported_alarms(template: Path) -> None:
-    """Remove the alarms that MiniStack cannot create from a built template."""
+    """Remove the alarms that MiniStack cannot create from a template."""
     text = template.read_text()
     for logical_id in UNSUPPORTED_ALARMS:
         text, count = re.subn(rf"^  {logical_id}:\n(?:    .*\n)*", "", text, flags=re.MULTILINE)

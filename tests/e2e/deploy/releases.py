@@ -14,7 +14,6 @@ from eip_agent import __version__
 from tests import ROOT
 from tests.e2e.deploy.emulator import SAM
 from tests.support.prerequisites import require
-from tools.interpreters import find_interpreter
 
 _AUTHOR = ("-c", "user.name=test", "-c", "user.email=test@eip-arbiter.invalid")
 
@@ -22,7 +21,6 @@ _AUTHOR = ("-c", "user.name=test", "-c", "user.email=test@eip-arbiter.invalid")
 def build_release(source: Path, folder: Path, *extra: str) -> subprocess.CompletedProcess[str]:
     """Run the command behind `make release` in a clone, with the SAM CLI of this working tree."""
     require(".venv-sam (make .venv-sam/.ok)", available=SAM.exists())
-    require("Python 3.13", available=find_interpreter("3.13") is not None)
     for tool in ("dpkg-deb", "rpmbuild"):
         require(tool, available=shutil.which(tool) is not None)
     return subprocess.run(

@@ -44,8 +44,8 @@ module "control_plane" {{
 
 module "web" {{
   nodes = {{
-    n1 = {{ instance_id = "{ids[0]}" }}
-    n2 = {{ instance_id = "{ids[1]}", options = {{ interface = "{ids[2]}" }} }}
+    n1 = {{ instance_id = "{ids[0]}", options = {{ interface = "{ids[2]}" }} }}
+    n2 = {{ instance_id = "{ids[1]}", options = {{ interface = "{ids[3]}" }} }}
   }}
   addresses = {{
     eip = {{ allocation_id = "{address}" }}
@@ -84,7 +84,7 @@ class Terraform:
         self.run("get")  # Load the modules. With a local provider, `init` is unnecessary.
 
     def configure(self, url: str, region: str, bucket: str, ids: list[str], address: str) -> None:
-        """Point the example at existing resources. `ids` lists two instances and one interface."""
+        """Point the example at existing resources. `ids` lists two instances and two interfaces."""
         values = {"url": url, "region": region, "bucket": bucket, "ids": ids, "address": address}
         (self._example / "override.tf").write_text(_OVERRIDE.format(**values))
 

@@ -1,4 +1,4 @@
-"""Tests `make deploy`, `make acceptance` and MFA in real processes, with the real SAM CLI."""
+"""Tests MFA with the CLI and `make acceptance` in real processes."""
 
 from __future__ import annotations
 
@@ -16,10 +16,6 @@ from tests.support.aws_profiles import ACCOUNT, MFA_CODE, serve_profiles
 pytestmark = [pytest.mark.nightly, pytest.mark.timeout(400)]
 
 PROMPT = "Enter MFA code"
-TEMPLATE = """
-Parameters: {Name: {Type: String, Default: test}}
-Resources: {Topic: {Type: "AWS::SNS::Topic"}}
-"""
 Run = Callable[..., str]
 
 
@@ -33,7 +29,6 @@ def aws(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Emulator]:
 def run(aws: Emulator, tmp_path: Path) -> Iterator[Run]:
     """Return a function that runs a module with a profile, and returns all of its output."""
     with serve_profiles(tmp_path, aws.url) as environment:
-        environment |= {"SAM_CLI_TELEMETRY": "0", "SAM_CLI_POLL_DELAY": "1"}
 
         def run_module(profile: str, module: str, *arguments: str, code: str = MFA_CODE) -> str:
             is_tool = module.startswith("tools.")
@@ -54,27 +49,6 @@ def run(aws: Emulator, tmp_path: Path) -> Iterator[Run]:
             return output
 
         yield run_module
-
-
-@pytest.mark.parametrize(
-    ("profile", "expected"),
-    [
-        ("login-renewable", "is deployed"),
-        ("role-sso-valid", "is deployed"),
-        ("mfa", "is deployed"),
-        ("login-expired", "Run: aws login --profile login-expired"),
-        ("chain-sso-expired", "Run: aws sso login --profile sso-expired"),
-        ("process-expired", "Run: cat "),
-    ],
-)
-def test_deploy_succeeds_or_names_the_login_command(
-    run: Run, tmp_path: Path, profile: str, expected: str
-) -> None:
-    (template := tmp_path / "template.yaml").write_text(TEMPLATE)
-    options = ["--template-file", str(template), "--stack-name", profile, "--no-confirm-changeset"]
-    output = run(profile, "tools.release.deploy", "deploy", *options)
-    assert expected in output.splitlines()[-1], output
-    assert output.count(PROMPT) == (profile == "mfa")
 
 
 def test_cli_asks_for_one_mfa_code_per_session(run: Run) -> None:

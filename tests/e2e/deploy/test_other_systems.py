@@ -50,7 +50,7 @@ def test_make_says_that_the_target_needs_linux(project: Path, target: str) -> No
 
 
 def test_make_lists_the_targets(project: Path) -> None:
-    assert "\ndeploy      Deploy the stack" in run(project, "make")
+    assert "\nacceptance  Test in your AWS account" in run(project, "make")
 
 
 def test_acceptance_starts_with_only_the_packages_of_the_sam_cli(project: Path) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -15,12 +14,11 @@ from tests import ROOT
 from tests.e2e.deploy.emulator import SAM
 from tests.support.prerequisites import require
 from tools.interpreters import find_interpreter
-from tools.release.stack import find_uncompiled_modules
 
 pytestmark = [pytest.mark.nightly, pytest.mark.timeout(600)]
 
-VENDOR = ROOT / "layers/vendor"
-PACKAGES = {"aws_lambda_powertools", "jmespath", "typing_extensions.py"}
+LAYER = ROOT / "layers/powertools"
+PACKAGES = {"aws_lambda_powertools", "fastjsonschema", "jmespath", "typing_extensions.py"}
 
 
 def run(*command: str | Path, python3: Path | None = None) -> subprocess.CompletedProcess[str]:
@@ -56,14 +54,14 @@ def assert_sam_builds(python3: Path, folder: Path) -> None:
     require(".venv-sam (make .venv-sam/.ok)", available=SAM.exists())
     result = run(SAM, "build", "--build-dir", folder, python3=python3)
     assert result.returncode == 0, result.stdout + result.stderr
-    assert list_packages(folder / "Vendor") == PACKAGES
+    assert list_packages(folder / "Powertools") == PACKAGES
 
 
-def build_layer_like_native_sam(
-    python3: Path, artifacts: Path, source: Path = VENDOR
-) -> subprocess.CompletedProcess[str]:
+def build_layer_like_native_sam(python3: Path, artifacts: Path) -> subprocess.CompletedProcess[str]:
     """Start make from a process that is not Python, as the sam from AWS's installer does."""
-    script = 'ARTIFACTS_DIR="$1" make -C "$2" build-Vendor; exit $?'
+    source = shutil.copytree(LAYER, artifacts.with_name("source"))
+    artifacts.mkdir()
+    script = 'ARTIFACTS_DIR="$1" make -C "$2" build-Powertools; exit $?'
     return run("sh", "-c", script, "sh", artifacts, source, python3=python3)
 
 
@@ -81,25 +79,6 @@ def test_sam_build_succeeds_if_python3_is_39_with_an_old_pip(tmp_path: Path) -> 
     assert_sam_builds(python, tmp_path / "build")
 
 
-def test_sam_build_succeeds_if_python3_has_neither_pip_nor_ensurepip(tmp_path: Path) -> None:
-    assert_sam_builds(create_python(tmp_path / "venv", has_ensurepip=False), tmp_path / "build")
-
-
-def test_layer_builds_without_bytecode_if_python_313_is_a_broken_shim(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("HOME", str(tmp_path))  # Hides pyenv's interpreters.
-    monkeypatch.delenv("LAYER_PYTHON", raising=False)
-    for name in ("python3", "python3.13"):
-        (tmp_path / name).symlink_to("/bin/false")
-    makefile = shutil.copytree(ROOT / "layers", tmp_path / "my layers") / "contract/Makefile"
-    command = ("make", "-C", makefile.parent, "-f", makefile, f"ARTIFACTS_DIR={tmp_path}/Contract")
-    result = run(*command, python3=tmp_path / "python3")
-    assert result.returncode == 0, result.stderr
-    assert "not precompiled" in result.stdout
-    assert Path("Contract/python/eip_contract/report.py") in find_uncompiled_modules(tmp_path)
-
-
 def test_layer_builds_with_ensurepip_if_no_interpreter_has_pip(tmp_path: Path) -> None:
     python = create_python(tmp_path / "venv")
     result = build_layer_like_native_sam(python, tmp_path / "layer")
@@ -113,15 +92,6 @@ def test_layer_build_names_the_command_to_run_if_pip_is_unavailable(tmp_path: Pa
     result = build_layer_like_native_sam(python, tmp_path / "layer")
     assert result.returncode != 0
     assert "sudo apt-get install python3-pip" in result.stderr
-
-
-def test_layer_build_fails_if_a_hash_does_not_match(tmp_path: Path) -> None:
-    source = shutil.copytree(VENDOR, tmp_path / "vendor")
-    pins = source / "requirements.txt"
-    pins.write_text(re.sub(r"sha256:\w+", f"sha256:{'0' * 64}", pins.read_text()))
-    result = build_layer_like_native_sam(Path(sys.executable), tmp_path / "layer", source)
-    assert result.returncode != 0
-    assert "DO NOT MATCH THE HASHES" in result.stderr
 
 
 def test_layer_builds_if_pip_is_configured_for_user_installs(

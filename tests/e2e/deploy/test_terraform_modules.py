@@ -14,7 +14,8 @@ from typing import Any
 import hcl2
 import pytest
 from eip_agent import __version__
-from eip_arbiter.aws import routes, tags
+from eip_arbiter import ports
+from eip_arbiter.aws import routes
 from eip_arbiter_cli import account, fallback_policy
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 
@@ -66,8 +67,8 @@ module "web" {
 }
 """
 """A fake stack whose outputs are unknown during an update, as with AWS provider 5.13 and later."""
-INSTANCE_TAGS = {tags.TAG_INTERFACE}
-ADDRESS_TAGS = {tags.TAG_PRIVATE_IP_INDEX}
+INSTANCE_TAGS = {ports.TAG_INTERFACE}
+ADDRESS_TAGS = {ports.TAG_PRIVATE_IP_INDEX}
 
 
 def read_module(folder: str) -> str:
@@ -97,8 +98,8 @@ def test_module_reads_only_outputs_that_template_declares() -> None:
 def test_join_terraform_and_reference_use_the_same_tags_as_the_arbiter() -> None:
     assert list_option_tags("nodes") == INSTANCE_TAGS
     assert list_option_tags("addresses") == ADDRESS_TAGS
-    used = {v for m in (tags, routes) for name, v in vars(m).items() if name.startswith("TAG_")}
-    used |= {routes.ROUTE_TAG_PREFIX, tags.PRIVATE_IP_TAG_PREFIX}
+    used = {v for m in (ports, routes) for name, v in vars(m).items() if name.startswith("TAG_")}
+    used |= {routes.ROUTE_TAG_PREFIX, ports.TAG_PRIVATE_IP_PREFIX}
     used.add(fallback_policy.TAG_INSTANCE_ARN)  # Only IAM reads this tag.
     key = "(eip-arbiter:[a-z-]+:?)"
     terraform_tags = set(re.findall(f'"{key}', read_module("cluster")))
@@ -120,7 +121,9 @@ def test_example_uses_current_version_and_existing_parameters() -> None:
 @pytest.fixture(scope="module")
 def terraform(tmp_path_factory: pytest.TempPathFactory) -> Terraform:
     driver = Terraform(tmp_path_factory.mktemp("terraform"))
-    driver.configure("http://127.0.0.1:9", REGION, "releases", ["i-1", "i-2", "eni-2"], "e-1")
+    driver.configure(
+        "http://127.0.0.1:9", REGION, "releases", ["i-1", "i-2", "eni-1", "eni-2"], "e-1"
+    )
     return driver
 
 

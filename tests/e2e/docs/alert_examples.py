@@ -94,7 +94,7 @@ def move_address() -> list[Notification]:
         kind="grant",
         rule="R070",
         message="",
-        evidence="{}",
+        evidence={},
         facts=facts,
     )
     summary = build_move_summary(state, moved, Assignment(7, "n1"), [grant])

@@ -8,7 +8,8 @@ from types import ModuleType
 
 import pytest
 from eip_agent.config import Settings
-from eip_arbiter.aws import routes, tags
+from eip_arbiter import ports
+from eip_arbiter.aws import routes
 from eip_arbiter_cli.fallback_policy import TAG_INSTANCE_ARN
 
 from tools.docs import api, configuration
@@ -34,9 +35,10 @@ def test_every_agent_setting_is_documented() -> None:
 
 
 def test_every_tag_is_documented() -> None:
-    expected = {value for name, value in vars(tags).items() if name.startswith("TAG_")}
+    expected = {value for name, value in vars(ports).items() if name.startswith("TAG_")}
+    expected.remove(ports.TAG_PRIVATE_IP_PREFIX)
     expected |= {routes.TAG_ROUTES, f"{routes.ROUTE_TAG_PREFIX}10.99.0.10/32"}
-    expected |= {f"{tags.PRIVATE_IP_TAG_PREFIX}eip", TAG_INSTANCE_ARN}
+    expected |= {f"{ports.TAG_PRIVATE_IP_PREFIX}eip", TAG_INSTANCE_ARN}
     assert list_documented_names(configuration.render_page(), "Tags") == expected
 
 

@@ -23,6 +23,7 @@ from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.decision.models import Phase
 from eip_arbiter.ports import Ec2Error
 from eip_contract.report import ReportRejected
+from eip_contract.state import ElasticIp
 
 from tests.integration.arbitration.test_function_url import send_report
 from tests.support.cluster_driver import Cluster
@@ -95,7 +96,7 @@ def check_standby_terminated_without_event(setup: Setup) -> None:
     cluster = setup.cluster
     standby, local_reconciler = cluster.world.nodes["n2"], LocalReconciler(setup.local, cluster)
     terminate_without_event(cluster, "n2")
-    address = cluster.address.allocation_id
+    address = ElasticIp(cluster.world.addresses["eip"].allocation_id, 0)
     code = ElasticIpProvider(setup.local.ec2).dry_run(
         address, standby.interface_id, standby.private_ip
     )

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 from eip_arbiter.api.queries import format_summary
-from eip_arbiter.aws.fleet_store import decode_check_result, encode_check_result
+from eip_arbiter.aws.fleet_store import decode_check_item, encode_check_result
 from eip_arbiter.decision import decide
 from eip_arbiter.decision.models import ClusterState, FailoverRequest, RequestOutcome, Update
 from eip_arbiter.health.models import CheckResult
@@ -135,7 +135,7 @@ def compute_alerts() -> dict[str, Any]:
     results: dict[str, Any] = {}
     for first, before in clusters.items():
         alerts, opened = update_alerts(before, {}, NOW + 200_000)
-        stored = decode_check_result(encode_check_result(CheckResult(alerts=alerts)), {})
+        stored = decode_check_item({"result": encode_check_result(CheckResult(alerts=alerts))})
         results[first] = None, strip_text(opened)
         for second, after in clusters.items():
             alerts, events = update_alerts(after, stored.alerts, NOW + 260_000)

@@ -17,6 +17,7 @@ from eip_arbiter.decision.models import (
     Phase,
 )
 from eip_arbiter.ports import Store
+from eip_contract.state import ElasticIp
 
 from tests.integration.store.both_stores import (
     NOW,
@@ -141,7 +142,7 @@ class StorePair:
         if state is None:
             return None
         updated = {
-            resource: replace(address, private_ip_index=number % 2)
+            resource: replace(address, floating_ip=ElasticIp(str(address.id), number % 2))
             for resource, address in state.addresses.items()
         }
         return store.write(state, replace(state, addresses=updated))
@@ -229,7 +230,7 @@ class StorePair:
 
     def history(self, store: Store, number: int, rng_state: Any) -> Any:  # noqa: ARG002
         store.append_history(
-            HistoryEntry(self.cluster_id, 1, "eip", number, NOW, "grant", "a message", "{}")
+            HistoryEntry(self.cluster_id, 1, "eip", number, NOW, "grant", "a message", {})
         )
         return store.read(self.cluster_id)
 

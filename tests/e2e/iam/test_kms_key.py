@@ -45,11 +45,10 @@ def list_service_calls(account: str) -> list[tuple[str, str, dict[str, str]]]:
     """Return the required statement, the service and the context of each call for an account."""
     source = {"aws:SourceAccount": account}
     topic = {"kms:EncryptionContext:aws:sns:topicArn": f"arn:aws:sns:{REGION}:{account}:alerts"}
-    group = f"arn:aws:logs:{REGION}:{account}:log-group:/aws/lambda/eip-arbiter-api"
+    group = f"arn:aws:logs:{REGION}:{account}:log-group:/aws/lambda/eip-arbiter"
     return [
         ("AllowLogGroups", f"logs.{REGION}", {"kms:EncryptionContext:aws:logs:arn": group}),
         ("AllowAlarmsToPublish", "cloudwatch", source | topic),
-        ("AllowRulesToSendDeadLetters", "events", source),
         ("AllowRulesToPublish", "events", topic),  # AWS provides no source for this call.
     ]
 
@@ -65,19 +64,16 @@ def test_each_service_needs_its_statement_and_may_act_only_for_this_account() ->
         for service, context, key_policy in cases
         for action in ACTIONS
     ]
-    assert evaluate([([], r) for r in requests]) == ["Allowed"] * 8 + ["ImplicitlyDenied"] * 24
+    assert evaluate([([], r) for r in requests]) == ["Allowed"] * 6 + ["ImplicitlyDenied"] * 18
 
 
 def test_functions_and_operators_may_use_key_only_via_services(aws: AwsEmulator) -> None:
     resources, key_policy = aws.stack.resources, load_key_policy()
     services = {
-        "ArbitrationRole": ["logs", "sqs"],
-        "ReconcilerRole": ["logs", "sns"],
-        "ApiRole": ["logs"],
-        "DashboardRole": ["logs"],
+        "ArbiterRole": ["logs", "sns"],
         "ReadOnlyApiRole": ["logs"],
         "ReadOnlyPolicy": ["logs"],
-        "OperatorPolicy": ["logs", "sqs"],
+        "OperatorPolicy": ["logs"],
     }
 
     def build_check(owner: str, action: str, service: str, key: str = KEY) -> tuple[Any, Request]:
@@ -107,8 +103,10 @@ def test_failover_works_without_access_to_key_but_its_email_fails(
     cluster.send(cluster.runs("n1"))
     cluster.send(cluster.stands_by("n2"))
     aws.invoke("Reconciler", {})
-    for role, policies in aws.context.policies.items():
-        monkeypatch.setitem(aws.context.policies, role, [p for p in policies if KEY not in str(p)])
+    role = aws.stack.resources["ArbiterRole"].attributes["Arn"]
+    (policy,) = aws.context.policies[role]
+    statements = [s for s in policy["PolicyDocument"]["Statement"] if s["Resource"] != KEY]
+    monkeypatch.setitem(policy["PolicyDocument"], "Statement", statements)
     since = aws.journal.now()
 
     cluster.send(cluster.report("n1"))

@@ -11,12 +11,9 @@ import pytest
 from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE
 
-from tests import ROOT
 from tests.support.cluster_driver import Cluster
 from tests.support.iam.evaluator import ACCOUNT, ALLOW_ALL, Request, evaluate
 from tools.lab.emulator.cloud import AwsEmulator
-from tools.lab.emulator.intrinsics import NO_VALUE, Resolver
-from tools.lab.emulator.translate import translate
 
 TAGGED = {"aws:ResourceTag/eip-arbiter:cluster": "web"}
 STACK_TAG = "aws:ResourceTag/eip-arbiter:stack"
@@ -30,15 +27,15 @@ CALLED_BY_LAMBDA = {
     # Lambda itself makes these calls, so the emulator's journal does not record them.
     "logs:CreateLogStream": "Lambda logs the function's output",
     "logs:PutLogEvents": "Lambda logs the function's output",
-    "sqs:SendMessage": "Lambda sends failed events to the dead-letter queue",
 }
-FUNCTIONS = ("Arbitration", "ArbitrationUrgent", "Reconciler", "Api", "Dashboard", "ReadOnlyApi")
+FUNCTIONS = ("Arbitration", "Reconciler", "Api", "ReadOnlyApi")
 
 
 def policies(aws: AwsEmulator, function: str) -> list[Any]:
     """Return the policies of a function's role, with every reference resolved."""
-    function_role = "Arbitration" if function == "ArbitrationUrgent" else function
-    role = aws.stack.resources[f"{function_role}Role"].properties
+    resources = aws.stack.resources
+    arn = resources[function].properties["Role"]
+    (role,) = (r.properties for r in resources.values() if r.attributes.get("Arn") == arn)
     return [policy["PolicyDocument"] for policy in role["Policies"]]
 
 
@@ -99,7 +96,7 @@ def run_all_operations(aws: AwsEmulator, cluster: Cluster) -> None:
     cluster.send(cluster.runs("n1"))
     cluster.send(cluster.stands_by("n2"))
     aws.invoke("Reconciler", {})
-    aws.invoke("Dashboard", {"cluster": cluster.id})
+    aws.invoke("ReadOnlyApi", {"cluster": cluster.id, "widgetContext": {}})
     assert aws.invoke("Api", {"action": "list"}).result["outcome"] == "ok"
     aws.invoke("ReadOnlyApi", {"action": "list"})
     for api_action in ("status", "history", "doctor"):
@@ -167,31 +164,16 @@ def test_every_recorded_call_is_allowed_by_its_role(
     assert denied == []
 
 
-RARELY_USED = {
-    ("Arbitration", "ec2:DisassociateAddress"): "associations have failed for a minute",
-    ("Reconciler", "ec2:DisassociateAddress"): "the same, if no node reports",
-    ("Api", "ec2:DisassociateAddress"): "the same, after an operator's command",
-    ("Reconciler", "dynamodb:UpdateItem"): "rule R031 commits and confirms a move",
-}
-
-
 def test_roles_grant_only_actions_that_are_used(
     aws: AwsEmulator, used_actions: dict[str, set[str]]
 ) -> None:
-    # The two arbitration functions run the same code and share a role, so combine their calls.
-    used_by_role = {
-        **used_actions,
-        "Arbitration": used_actions["Arbitration"] | used_actions["ArbitrationUrgent"],
-    }
-    for function in ("Arbitration", "Reconciler", "Api", "Dashboard", "ReadOnlyApi"):
-        unused = (
-            get_granted_actions(policies(aws, function))
-            - used_by_role[function]
-            - CALLED_BY_LAMBDA.keys()
-        )
-        assert unused <= {action for role_name, action in RARELY_USED if role_name == function}, (
-            function
-        )
+    def find_unused_actions(*functions: str) -> set[str]:
+        used = set(CALLED_BY_LAMBDA).union(*(used_actions[name] for name in functions))
+        return get_granted_actions(policies(aws, functions[0])) - used
+
+    # The arbiter disassociates an address only after associations have failed for a minute.
+    assert find_unused_actions("Arbitration", "Reconciler", "Api") <= {"ec2:DisassociateAddress"}
+    assert find_unused_actions("ReadOnlyApi") == set()
 
 
 def test_unrelated_calls_are_denied_to_every_function(aws: AwsEmulator) -> None:
@@ -272,7 +254,7 @@ class TestAdministrator:
         assert evaluate(checks) == ["Allowed"] * 4
 
     def test_may_call_function_url_as_documented_limitation(self, aws: AwsEmulator) -> None:
-        function = aws.functions.get("ArbitrationUrgent").spec.arn
+        function = aws.functions.get("Arbitration").spec.arn
         signed = {"lambda:FunctionUrlAuthType": "AWS_IAM"}
         request = Request("lambda:InvokeFunctionUrl", function, signed)
         assert evaluate([([ALLOW_ALL], request)]) == ["Allowed"]
@@ -289,39 +271,15 @@ class TestNodePolicy:
         read = Request("dynamodb:GetItem", table(aws))
         assert evaluate([(node_policy(aws), r) for r in (own, read)]) == ["Allowed"] * 2
 
-    @pytest.mark.parametrize(
-        ("verify", "expected"),
-        [("true", ["ExplicitlyDenied"] * 2), ("false", ["Allowed", "ImplicitlyDenied"])],
-    )
-    def test_may_report_without_instance_key_only_if_senders_are_not_verified(
-        self, aws: AwsEmulator, verify: str, expected: list[str]
-    ) -> None:
-        translation = translate(ROOT / "template.yaml", {"VerifyEventSenders": verify})
-        values = {
-            **translation.parameters,
-            "AWS::Partition": "aws",
-            "AWS::Region": aws.region,
-            "AWS::AccountId": ACCOUNT,
-            "AWS::StackName": aws.context.name,
-            "AWS::NoValue": NO_VALUE,
-        }
-        resolver = Resolver(
-            values.__getitem__,
-            lambda name, attribute: aws.stack.resources[name].attributes[attribute],
-            {},
-            translation.template["Conditions"],
-        )
-        node, event_bus = (
-            resolver.resolve(translation.template["Resources"][name]["Properties"])
-            for name in ("NodePolicy", "Bus")
-        )
+    def test_may_not_report_without_instance_key(self, aws: AwsEmulator) -> None:
+        bus_policy = aws.stack.resources["Bus"].properties["Policy"]
         report = put(aws, source=self.source(self.ME), kind=DETAIL_TYPE)
         alert = put(aws, source="eip-arbiter", kind=DETAIL_TYPE)
-        checks = [replace(r, resource_policy=event_bus.get("Policy")) for r in (report, alert)]
-        assert evaluate([([node["PolicyDocument"]], r) for r in checks]) == expected
+        checks = [replace(request, resource_policy=bus_policy) for request in (report, alert)]
+        assert evaluate([(node_policy(aws), r) for r in checks]) == ["ExplicitlyDenied"] * 2
 
     def test_may_invoke_arbiter_only_via_function_url(self, aws: AwsEmulator) -> None:
-        function = aws.functions.get("ArbitrationUrgent").spec.arn
+        function = aws.functions.get("Arbitration").spec.arn
         me = {"ec2:SourceInstanceARN": f"{EC2}:instance/{self.ME}"}
         signed = {"lambda:FunctionUrlAuthType": "AWS_IAM"}
         by_url = {"lambda:InvokedViaFunctionUrl": "true"}
@@ -371,18 +329,16 @@ class TestNodePolicy:
         assert [r for r, a in zip(denied, results, strict=True) if a == "Allowed"] == []
 
 
-def test_operator_may_invoke_only_api_and_dashboard_functions(aws: AwsEmulator) -> None:
+def test_operator_may_invoke_only_the_two_api_functions(aws: AwsEmulator) -> None:
     own = [aws.stack.resources["OperatorPolicy"].properties["PolicyDocument"]]
     arns = {name: aws.functions.get(name).spec.arn for name in FUNCTIONS}
     checks = [(own, Request("lambda:InvokeFunction", arn)) for arn in arns.values()]
     allowed = [result == "Allowed" for result in evaluate(checks)]
     assert dict(zip(arns, allowed, strict=True)) == {
         "Arbitration": False,
-        "ArbitrationUrgent": False,
         "Reconciler": False,
         "Api": True,
-        "Dashboard": True,
-        "ReadOnlyApi": False,
+        "ReadOnlyApi": True,
     }
 
 

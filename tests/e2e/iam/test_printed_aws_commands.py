@@ -26,11 +26,6 @@ ACTIONS = {
 }
 """The commands whose IAM actions do not follow from their names."""
 
-PRINTED_BY = {
-    "ec2.py:_parse_address": "queries.py:_list_passed_checks",
-}
-"""Maps a function that only builds a command to the function that adds the text around it."""
-
 
 def list_strings(node: ast.AST) -> Iterator[str]:
     """Yield the string literals, except for docstrings. A field of an f-string becomes `{}`."""
@@ -51,8 +46,6 @@ def collect_texts(aws: AwsEmulator) -> dict[str, str]:
             for node in top.body if isinstance(top, ast.ClassDef) else [top]:
                 location = f"{path.name}:{getattr(node, 'name', node.lineno)}"
                 texts[location] = "\n".join([texts.get(location, ""), *list_strings(node)])
-    for builder, printer in PRINTED_BY.items():
-        texts[builder] += texts[printer]
     for name, resource in aws.stack.resources.items():
         texts[name] = resource.properties.get("AlarmDescription", "")
     for path in (path for pattern in TEXT_FILES for path in ROOT.glob(pattern)):

@@ -18,6 +18,7 @@ from eip_arbiter_cli import client
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 
 from tests import ROOT
+from tests.e2e.iam import test_routes
 from tests.e2e.iam.test_least_privilege import (
     FUNCTIONS,
     get_granted_actions,
@@ -118,40 +119,55 @@ def invoke_as_reader(aws: AwsEmulator, function: str, payload: Any) -> Any:
     return json.load(response["Payload"])
 
 
-def test_evaluator_allows_reader_only_reads_and_two_functions(aws: AwsEmulator) -> None:
-    documents = get_reader_policies(aws)
-    others = {a for a in get_granted_actions(documents) if not re.search(":(Describe|Get|List)", a)}
-    assert others == {"lambda:InvokeFunction", "logs:FilterLogEvents", "logs:StartQuery"}
+def test_reader_may_invoke_only_the_read_only_function(aws: AwsEmulator) -> None:
     arns = {arn for _, arn in list_allowed_calls(aws, "reader") if arn}
-    assert arns == {aws.functions.get(name).spec.arn for name in ("Dashboard", "ReadOnlyApi")}
+    assert arns == {aws.functions.get("ReadOnlyApi").spec.arn}
+
+
+@pytest.mark.parametrize(
+    ("owner", "other_actions"),
+    [
+        ("ReadOnlyPolicy", {"lambda:InvokeFunction", "logs:FilterLogEvents", "logs:StartQuery"}),
+        ("ReadOnlyApiRole", {"logs:CreateLogStream", "logs:PutLogEvents"}),
+    ],
+)
+def test_read_only_policies_allow_no_change_even_with_overlay_ips_in_a_shared_vpc(
+    aws: AwsEmulator, owner: str, other_actions: set[str]
+) -> None:
+    documents = test_routes.policies(owner)
+    granted = get_granted_actions(documents)
+    reads = {a for a in granted if re.search(":(BatchGet|Describe|Get|List|Query)", a)}
+    assert granted - reads == other_actions
+    # These policies name placeholders as resources. Widen them, so that only the actions decide.
+    for document in documents:
+        document["Statement"] = [{**each, "Resource": "*"} for each in document["Statement"]]
     writes = (
         "dynamodb:PutItem",
         "dynamodb:UpdateItem",
         "dynamodb:DeleteItem",
         "events:PutEvents",
         "sns:Publish",
+        "ec2:AssociateAddress",
         "ec2:DisassociateAddress",
         "ec2:CreateTags",
     )
-    checks = [
-        (own, request)
-        for own in (documents, policies(aws, "Dashboard"), policies(aws, "ReadOnlyApi"))
-        for action in writes
-        for request in requests(aws, action)
+    changes = [request for action in writes for request in requests(aws, action)]
+    changes += [
+        Request(a, test_routes.TABLE, test_routes.TAGGED) for a in test_routes.CHANGE_ACTIONS
     ]
-    assert set(evaluate(checks)) == {"ImplicitlyDenied"}
+    assert set(evaluate([(documents, change) for change in changes])) == {"ImplicitlyDenied"}
 
 
 @pytest.mark.usefixtures("allowed")
 def test_reader_cannot_change_anything_via_any_function(aws: AwsEmulator, cluster: Cluster) -> None:
     before = take_snapshot(aws)
     for change in list_changes(cluster):
-        for function in set(FUNCTIONS) - {"ReadOnlyApi", "Dashboard"}:
+        for function in set(FUNCTIONS) - {"ReadOnlyApi"}:
             with pytest.raises(ClientError, match="AccessDenied"):
                 invoke_as_reader(aws, function, change)
         response = invoke_as_reader(aws, "ReadOnlyApi", change)
         assert response["reason"] == f"this function is read-only and cannot run {change['action']}"
-        assert cluster.id in invoke_as_reader(aws, "Dashboard", change)
+        assert cluster.id in invoke_as_reader(aws, "ReadOnlyApi", {**change, "widgetContext": {}})
     assert take_snapshot(aws) == before
 
 
@@ -221,12 +237,14 @@ def test_doctor_gives_reader_and_operator_the_same_verdict(
             Tags=[{"Key": "eip-arbiter:cluster"}],
         )
     verdicts = []
-    for user in ("reader", "operator"):
+    for user in ("operator", "reader"):  # The reader gets the results that the operator stored.
         shell.setenv("AWS_ACCESS_KEY_ID", aws.credentials(user)[0])
         cluster.send(cluster.runs("n1"))
         cluster.send(cluster.stands_by("n2"))
         response = run("doctor", cluster.id, "--json").response
         checks = [(check["check"], check["ok"]) for check in response["checks"]]
+        # Only the reader gets a note about EC2, and the Elastic IP's stack tag is not stored.
+        checks = [check for check in checks if check not in {("ec2", True), ("stack", True)}]
         assert (("tags", False) in checks) == is_tag_missing
         verdicts.append((response["outcome"], checks, response["warnings"]))
     assert verdicts[0] == verdicts[1]

@@ -15,7 +15,7 @@ from tools.lab.emulator.translate import Translation, translate
 CHANGE_ACTIONS = ("ec2:ReplaceRoute", "ec2:CreateRoute")
 TABLE = f"arn:aws:ec2:eu-central-1:{ACCOUNT}:route-table/rtb-0123456789abcdef0"
 TAGGED = {f"aws:ResourceTag/{TAG_ROUTES}": "yes"}
-MOVER_ROLES = ("ArbitrationRole", "ApiRole", "ReconcilerRole")
+OWNER_ROLE = "arn:aws:iam::444455556666:role/routes"
 PSEUDO_PARAMETERS = {
     "AWS::Partition": "aws",
     "AWS::Region": "eu-central-1",
@@ -27,7 +27,9 @@ PSEUDO_PARAMETERS = {
 
 @functools.cache
 def translate_template(overlay_ips: str) -> Translation:
-    return translate(ROOT / "template.yaml", {"EnableOverlayIps": overlay_ips})
+    """Translate the template for a shared VPC, which has the most permissions."""
+    parameters = {"EnableOverlayIps": overlay_ips, "Settings.RouteTablesRole": OWNER_ROLE}
+    return translate(ROOT / "template.yaml", parameters)
 
 
 def policies(owner: str, overlay_ips: str = "true") -> list[Any]:
@@ -43,7 +45,7 @@ def policies(owner: str, overlay_ips: str = "true") -> list[Any]:
     resolver = Resolver(
         values.__getitem__,
         lambda name, _: f"arn:aws:lambda:eu-central-1:{ACCOUNT}:function:{name}",
-        {},
+        translation.template["Mappings"],
         translation.template["Conditions"],
     )
     properties = translation.template["Resources"][owner]["Properties"]
@@ -53,22 +55,21 @@ def policies(owner: str, overlay_ips: str = "true") -> list[Any]:
 
 def test_functions_that_move_ips_may_change_only_tagged_route_tables() -> None:
     requests = [
-        (policies(role), Request(action, TABLE, context))
-        for role in MOVER_ROLES
+        (policies("ArbiterRole"), Request(action, TABLE, context))
         for context in (TAGGED, {})
         for action in CHANGE_ACTIONS
     ]
     allowed = [decision == "Allowed" for decision in evaluate(requests)]
-    assert allowed == ([True] * 2 + [False] * 2) * len(MOVER_ROLES)
+    assert allowed == [True] * 2 + [False] * 2
 
 
 def test_route_changes_are_denied_to_other_principals_and_without_overlay_ips() -> None:
     policy_sets = [
         *(
             policies(who)
-            for who in ("DashboardRole", "NodePolicy", "OperatorPolicy", "ReadOnlyPolicy")
+            for who in ("ReadOnlyApiRole", "NodePolicy", "OperatorPolicy", "ReadOnlyPolicy")
         ),
-        *(policies(role, "false") for role in MOVER_ROLES),
+        policies("ArbiterRole", "false"),
     ]
     decisions = evaluate(
         [
@@ -78,3 +79,12 @@ def test_route_changes_are_denied_to_other_principals_and_without_overlay_ips() 
         ]
     )
     assert "Allowed" not in decisions
+
+
+def test_only_the_arbiter_may_assume_the_role_of_the_vpc_owner() -> None:
+    trust = {"Effect": "Allow", "Principal": {"AWS": ACCOUNT}, "Action": "sts:AssumeRole"}
+    trust_policy = {"Version": "2012-10-17", "Statement": [trust]}
+    request = Request("sts:AssumeRole", OWNER_ROLE, resource_policy=trust_policy)
+    owners = ("ArbiterRole", "ReadOnlyApiRole", "ReadOnlyPolicy", "OperatorPolicy", "NodePolicy")
+    decisions = evaluate([(policies(owner), request) for owner in owners])
+    assert decisions == ["Allowed"] + ["ImplicitlyDenied"] * 4

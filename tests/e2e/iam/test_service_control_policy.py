@@ -41,16 +41,16 @@ def list_trigger_changes(aws: AwsEmulator, role: str) -> list[Request]:
     return [
         build_request(aws, role, action, rule)
         for action in ("events:PutRule", "events:PutTargets")
-        for rule in ("ArbitrationNodeReport", "ArbitrationUrgentInstanceState")
+        for rule in ("ArbitrationNodeReport", "ArbitrationInstanceState")
     ] + [
         build_request(aws, role, "lambda:AddPermission", function)
-        for function in ("Arbitration", "ArbitrationUrgent", "Api")
+        for function in ("Arbitration", "Api")
     ]
 
 
 def test_scp_denies_attacks_that_full_permissions_would_allow(aws: AwsEmulator, scp: Any) -> None:
-    callers = [(OTHER, name) for name in ("Arbitration", "Reconciler", "Api", "Dashboard")]
-    callers += [(role, "ArbitrationUrgent") for role in (OTHER, OPERATOR, DEPLOYER)]
+    callers = [(OTHER, name) for name in ("Arbitration", "Reconciler", "Api")]
+    callers += [(role, "Arbitration") for role in (OTHER, OPERATOR, DEPLOYER)]
     callers += [(OTHER, "ReadOnlyApi"), (READER, "Api")]
     attacks = [
         build_request(aws, role, action, function, **context)
@@ -58,7 +58,7 @@ def test_scp_denies_attacks_that_full_permissions_would_allow(aws: AwsEmulator, 
         for action in (INVOKE, "lambda:InvokeAsync")
         for context in ({}, INSTANCE, {**INSTANCE, VIA_URL: "false"})
     ]
-    attacks.append(build_request(aws, OTHER, INVOKE_URL, "ArbitrationUrgent"))
+    attacks.append(build_request(aws, OTHER, INVOKE_URL, "Arbitration"))
     attacks += [replace(attack, resource=f"{attack.resource}:$LATEST") for attack in attacks]
     attacks += list_trigger_changes(aws, OPERATOR)
     checks = [([ALLOW_ALL], replace(a, scp=policy)) for policy in (None, scp) for a in attacks]
@@ -74,23 +74,23 @@ def test_scp_allows_nodes_operators_deployments_and_rules(aws: AwsEmulator, scp:
     via_url = {**INSTANCE, VIA_URL: "true"}
     unrelated = f"arn:aws:lambda:{aws.region}:{ACCOUNT}:function:{aws.context.name}-other-Worker-1"
     checks = [
-        (node, build_request(aws, OTHER, INVOKE_URL, "ArbitrationUrgent", **signed)),
-        (node, build_request(aws, OTHER, INVOKE, "ArbitrationUrgent", **via_url)),
+        (node, build_request(aws, OTHER, INVOKE_URL, "Arbitration", **signed)),
+        (node, build_request(aws, OTHER, INVOKE, "Arbitration", **via_url)),
         # The console invokes the dashboard's widget with the viewer's credentials.
-        *((operator, build_request(aws, OPERATOR, INVOKE, name)) for name in ("Api", "Dashboard")),
         *(
-            (reader, build_request(aws, READER, INVOKE, name))
-            for name in ("ReadOnlyApi", "Dashboard")
+            (operator, build_request(aws, OPERATOR, INVOKE, name))
+            for name in ("Api", "ReadOnlyApi")
         ),
+        (reader, build_request(aws, READER, INVOKE, "ReadOnlyApi")),
         *(([ALLOW_ALL], request) for request in list_trigger_changes(aws, DEPLOYER)),
         ([ALLOW_ALL], Request(INVOKE, unrelated)),
     ]
     # The rules and the schedule must invoke as a service principal. The SCP would deny a role.
     # AWS never applies an SCP to a service, but the evaluator does, so the SCP exempts services.
     as_service = {"aws:PrincipalIsAWSService": "true"}
-    for name in ("Arbitration", "ArbitrationUrgent", "Reconciler"):
+    for name in ("Arbitration", "Reconciler"):
         function = aws.functions.get(name)
-        ((service, _rule),) = function.permissions
+        (service,) = {principal for principal, _rule in function.permissions}
         statement = {**ALLOW_ALL["Statement"], "Principal": {"Service": service}}
         policy = {**ALLOW_ALL, "Statement": statement}
         checks.append(([], Request(INVOKE, function.spec.arn, as_service, service, policy)))

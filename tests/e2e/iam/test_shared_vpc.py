@@ -50,19 +50,16 @@ def evaluate_assume_role(role: Any, account: str, *names: str) -> list[str]:
     return evaluate([([ASSUME_POLICY], request) for request in requests])
 
 
-def test_only_functions_that_move_ips_or_make_dry_runs_may_assume_role(role: Any) -> None:
-    mover_roles = [
-        f"eip-arbiter-{name}Role-1ABCDEFGHIJKL"
-        for name in ("Arbitration", "Api", "Reconciler", "ReadOnlyApi")
-    ]
-    assert evaluate_assume_role(role, ARBITER_ACCOUNT, *mover_roles) == ["Allowed"] * 4
-    others = ["eip-arbiter-DashboardRole-1ABCDEFGHIJKL", "my-node-role", "other-ArbitrationRole-1"]
+def test_only_the_role_that_moves_ips_may_assume_role(role: Any) -> None:
+    arbiter_role = "eip-arbiter-ArbiterRole-1ABCDEFGHIJKL"
+    assert evaluate_assume_role(role, ARBITER_ACCOUNT, arbiter_role) == ["Allowed"]
+    others = ["eip-arbiter-ReadOnlyApiRole-1ABCDEFGHIJKL", "my-node-role", "other-ArbiterRole-1"]
     assert "Allowed" not in evaluate_assume_role(role, ARBITER_ACCOUNT, *others)
-    assert "Allowed" not in evaluate_assume_role(role, "777788889999", *mover_roles)
+    assert "Allowed" not in evaluate_assume_role(role, "777788889999", arbiter_role)
 
 
 def test_role_with_matching_name_may_assume_role_as_documented_limitation(role: Any) -> None:
-    name = "eip-arbiter-ArbitrationRole-of-mallory"
+    name = "eip-arbiter-ArbiterRole-of-mallory"
     assert evaluate_assume_role(role, ARBITER_ACCOUNT, name) == ["Allowed"]
 
 
@@ -90,7 +87,7 @@ def test_role_may_only_describe_routes_and_change_them_in_tagged_tables(role: An
 def test_role_allows_same_route_actions_as_arbitration_role(role: Any) -> None:
     """The arbiter uses either role for the same calls, so both need the same route actions."""
     resources = translate(ROOT / "template.yaml").template["Resources"]
-    arbitration_policies = resources["ArbitrationRole"]["Properties"]["Policies"]
+    arbitration_policies = resources["ArbiterRole"]["Properties"]["Policies"]
     assert actions_on_routes(role["Policies"]) == actions_on_routes(arbitration_policies)
 
 

@@ -16,11 +16,11 @@ from tests.integration.template.translated import EVENTS, SECTIONS
 from tests.support.alert_receivers import ROOT, SAMPLES, render_payloads
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.intrinsics import TemplateError
-from tools.lab.emulator.translate import parameter_values, translate
+from tools.lab.emulator.translate import parameter_values
 
 TEMPLATE = ROOT / "template.yaml"
-RUNBOOK_URL_PARAMETER = translate(TEMPLATE).template["Parameters"]["RunbookUrl"]
-LONGEST_URL = "https://wiki.example/".ljust(RUNBOOK_URL_PARAMETER["MaxLength"], "x")
+(MAX_URL_LENGTH,) = re.findall(r"runbook.md, with at most (\d+) characters", TEMPLATE.read_text())
+LONGEST_URL = "https://wiki.example/".ljust(int(MAX_URL_LENGTH), "x")
 STACK_NAME = "eip-arbiter"
 ALERTED_KINDS = [row.name for row in TABLE if row.grace_ms is not None]
 
@@ -36,7 +36,8 @@ def test_each_message_links_only_to_dashboard_and_one_runbook_section(
     tmp_path: Path, url: str
 ) -> None:
     parameters = {"RunbookUrl": url} if url else {}
-    with AwsEmulator(TEMPLATE, work_dir=tmp_path, minute_seconds=0, parameters=parameters) as aws:
+    edits = {"Settings.RunbookUrl": url}
+    with AwsEmulator(TEMPLATE, work_dir=tmp_path, minute_seconds=0, parameters=edits) as aws:
         resources, outputs = aws.stack.resources, aws.outputs
     alarms = [
         r.properties["AlarmDescription"] for r in resources.values() if r.type.endswith("::Alarm")
@@ -46,8 +47,7 @@ def test_each_message_links_only_to_dashboard_and_one_runbook_section(
         assert len(with_longest_names(text)) <= 1024, "the description exceeds CloudWatch's limit"
     variables = resources["Reconciler"].properties["Environment"]["Variables"]
     settings = read_settings({name: str(value) for name, value in variables.items()})
-    # The queue URL is a command argument, not a link.
-    texts = [re.sub(r"--queue-url \S+", "", text) for text in alarms]
+    texts = list(alarms)
     for path in (EVENTS / "notifications").glob("[ap]*.json"):
         event = json.loads(path.read_text())
         is_move = event["detail-type"] == "Address Moved"
@@ -69,9 +69,6 @@ def test_each_message_links_only_to_dashboard_and_one_runbook_section(
 
 @pytest.mark.parametrize("url", ["docs/runbook.md", "https://wiki.example/page#top"])
 def test_runbook_url_that_would_give_broken_links_is_rejected(url: str) -> None:
-    for declaration in (
-        RUNBOOK_URL_PARAMETER,
-        *(template["Parameters"]["RunbookUrl"] for template in SAMPLES.values()),
-    ):
+    for declaration in (template["Parameters"]["RunbookUrl"] for template in SAMPLES.values()):
         with pytest.raises(TemplateError, match="does not match"):
             parameter_values({"RunbookUrl": declaration}, {"RunbookUrl": url})

@@ -34,7 +34,7 @@ class TestDoctor:
         cluster.settle_on_n1()
         cluster.send(cluster.runs("n1"))
         cluster.send(cluster.stands_by("n2"))
-        before, since = cluster.table(), aws.journal.now()
+        before, since = cluster.item(), aws.journal.now()
         response = cluster.call_api("doctor")
         assert response["outcome"] == "ok", response
         messages = [check["message"] for check in response["checks"]]
@@ -51,7 +51,7 @@ class TestDoctor:
             response["message"]
             == f"{cluster.id} is ok: eip runs on n1, and a standby node is ready."
         )
-        assert (cluster.table(), cluster.moves(since)) == (before, [])
+        assert (cluster.item(), cluster.moves(since)) == (before, [])
 
     def test_reports_a_dry_run_that_ec2_refuses(
         self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter

@@ -12,6 +12,7 @@ from eip_arbiter.api.requests import RefusedError
 from eip_arbiter.aws.clients import EC2_CONFIG
 from eip_arbiter.aws.ec2 import ElasticIpProvider
 from eip_arbiter.ports import Ec2Error
+from eip_contract.state import ElasticIp
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter, client
@@ -70,6 +71,7 @@ def test_check_does_not_blame_a_standby_node_for_an_inconclusive_dry_run(
     local_reconciler.send_heartbeats()
     fail_dry_runs(aws, INCONCLUSIVE[fault])
     assert local_reconciler.run_once(1) == {"clusters": 1, "not_ready": 0}
+    assert local_reconciler.problems == ""
 
 
 @pytest.mark.parametrize(
@@ -89,5 +91,5 @@ def test_unreadable_response_to_a_dry_run_is_inconclusive(
     response = AWSResponse("", status, HTTPHeaders(), SimpleNamespace(stream=lambda: [body]))
     ec2.meta.events.register("before-send", lambda **_: response)
     with pytest.raises(Ec2Error) as error:
-        ElasticIpProvider(ec2).dry_run("eipalloc-1", "eni-1", "10.0.0.1")
+        ElasticIpProvider(ec2).dry_run(ElasticIp("eipalloc-1", 0), "eni-1", "10.0.0.1")
     assert not error.value.is_permanent

@@ -7,7 +7,6 @@ from typing import Any
 from unittest.mock import ANY
 
 import pytest
-from eip_arbiter.api.queries import DEFAULT_CLUSTERS
 from eip_arbiter.aws import fleet_store
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 
@@ -21,16 +20,16 @@ UNREADABLE = "{} is at risk: its state cannot be read. Reason: "
 
 
 def remove_holder(item: Item) -> None:
-    address = item["a"]["M"]["eip"]["M"]
-    del address["h"], address["e"]
+    address = item["addresses"]["M"]["eip"]["M"]
+    del address["holder"], address["interface_id"]
 
 
 def remove_nodes(item: Item) -> None:
-    del item["m"]
+    del item["nodes"]
 
 
 def corrupt_timestamp(item: Item) -> None:
-    item["a"]["M"]["eip"]["M"]["ch"] = {"S": "yesterday"}
+    item["addresses"]["M"]["eip"]["M"]["changed_at_ms"] = {"S": "yesterday"}
 
 
 @pytest.fixture
@@ -64,8 +63,8 @@ def test_listing_300_clusters_takes_seven_dynamodb_calls(
     with fleet(cluster, NAMES, {"c123": remove_holder}):
         response = local.dispatch({"action": "list"}, fleet=store)
     assert collections.Counter(calls.made) == {"GetItem": 1, "BatchGetItem": 6}
-    assert len(response["clusters"]) == DEFAULT_CLUSTERS
-    assert response["omitted"] == len(NAMES) - DEFAULT_CLUSTERS
+    assert len(response["clusters"]) == 100
+    assert response["omitted"] == len(NAMES) - 100
     assert response["message"].startswith("DOWN: no node is serving c123 ")
     assert response["message"].endswith(" 300 clusters: 1 DOWN, 299 ok.")
     worst, healthy, *_ = response["clusters"]
@@ -87,7 +86,10 @@ def test_missing_or_malformed_cluster_is_listed_as_at_risk_with_the_reason(
         response = list_clusters(healthy_cluster)
     by_cluster = {c["cluster"]: (c["state"], format_problems(c)[:1]) for c in response["clusters"]}
     assert by_cluster == {
-        "b": ("at_risk", [UNREADABLE.format("b") + "the stored data is malformed: KeyError: 'm'."]),
+        "b": (
+            "at_risk",
+            [UNREADABLE.format("b") + "the stored data is malformed: KeyError: 'nodes'."],
+        ),
         "c": ("at_risk", [by_cluster["c"][1][0]]),
         "d": ("at_risk", [UNREADABLE.format("d") + "the cluster is not in the table."]),
         "a": ("ok", []),

@@ -50,7 +50,7 @@ class TestHistory:
     ) -> None:
         local.settle_on_n1(cluster)
         for name in ("*", "a", "a-b", "b", "c"):
-            entry = HistoryEntry(cluster.id, 9, name, 0, local.now_ms + 1, "note", name, "")
+            entry = HistoryEntry(cluster.id, 9, name, 0, local.now_ms + 1, "note", name, {})
             local.arbiter.store.append_history(entry)
         pages = [local.query("history", cluster, limit=2)]
         local.wait(1)

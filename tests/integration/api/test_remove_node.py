@@ -41,9 +41,8 @@ class TestRemoveNode:
         assert cluster.instance("n2") in response["message"]
         assert cluster.instance("n2") not in cluster.snapshot.nodes
         (entry,) = cluster.history("update")
-        assert entry["message"]["S"] == (
-            f"remove-node: {response['message']} (by alice: “its clock was ahead”)"
-        )
+        assert entry["rule"]["S"] == "remove-node"
+        assert entry["message"]["S"] == (f"{response['message']} (by alice: “its clock was ahead”)")
         local.deliver(cluster.stands_by("n2", incarnation=2))
         report = cluster.snapshot.nodes[cluster.instance("n2")].report
         assert report is not None
@@ -134,6 +133,6 @@ class TestDuplicateNodeName:
         self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.request_failover(cluster, cluster.instance("n2"))
-        evidence = cluster.history("update")[-1]["evidence"]["S"]
-        for node in cluster.world.nodes.values():
-            assert f'"{node.instance_id}":{{"node":"n' in evidence
+        evidence = cluster.history("update")[-1]["evidence"]["M"]
+        for node, name in {"n1": "n1", "n2": "n2", "n3": "n2"}.items():
+            assert evidence[cluster.instance(node)]["M"]["node_name"]["S"] == name

@@ -21,6 +21,9 @@ from tools.lab.emulator.cloud import AwsEmulator
 ACTIONS = "cancel, doctor, failover, history, leave, list, remove-node, silence, status, switchover"
 NAME_FORMAT = "at most 64 letters, digits, dots, dashes and underscores"
 TEXT = "at most 120 printable ASCII characters"
+NODE = f"a node name or an instance ID, {NAME_FORMAT}"
+MISSING_CLUSTER = f"cluster is missing: expected a cluster name, {NAME_FORMAT}"
+ONE_END = "silence requires exactly one of minutes, until and end"
 TIME_FORMAT = "expected a time such as 2026-11-22T23:00:00Z"
 
 
@@ -95,13 +98,13 @@ def test_every_action_refuses_a_call_from_a_dashboard_widget(cluster: Cluster) -
     [
         (
             {"action": "silence", "cluster": "web", "until": "2026-01-01T00:00:00Z", "minutes": 1},
-            ["specify either until or minutes, not both"],
+            [ONE_END],
         ),
         (
             {"action": "history", "limit": 101},
             [
                 "limit is 101: expected an integer from 1 to 100",
-                "cluster is missing: expected a cluster name",
+                MISSING_CLUSTER,
             ],
         ),
         (
@@ -115,7 +118,7 @@ def test_every_action_refuses_a_call_from_a_dashboard_widget(cluster: Cluster) -
         (
             {"action": "failover", "cluster": "a b", "resource": 7, "target": "", "force": "yes"},
             [
-                f"target is '': expected the node to move the address to, {NAME_FORMAT}",
+                f"target is '': expected {NODE}",
                 "force is 'yes': expected true or false",
                 f"resource is 7: expected a Pacemaker resource name, {NAME_FORMAT}",
                 f"cluster is 'a b': expected a cluster name, {NAME_FORMAT}",
@@ -123,7 +126,7 @@ def test_every_action_refuses_a_call_from_a_dashboard_widget(cluster: Cluster) -
         ),
         (
             {"action": "failover", "cluster": "web", "target": "n2", "request_id": {}},
-            [f"request_id is {{}}: expected an ID for this request, {NAME_FORMAT}"],
+            [f"request_id is {{}}: expected the ID of a failover request, {NAME_FORMAT}"],
         ),
         (
             {"action": "cancel", "cluster": "web", "by": "a\n", "reason": "x" * 121},
@@ -138,14 +141,20 @@ def test_every_action_refuses_a_call_from_a_dashboard_widget(cluster: Cluster) -
         ),
         (
             {"action": "silence", "cluster": "web"},
-            ["minutes is missing: expected an integer from 1 to 129600"],
+            [ONE_END],
+        ),
+        ({"action": "silence", "cluster": "web", "end": False}, [ONE_END]),
+        ({"action": "silence", "cluster": "web", "end": True, "minutes": 1}, [ONE_END]),
+        (
+            {"action": "remove-node"},
+            [MISSING_CLUSTER, f"node is missing: expected {NODE}"],
         ),
         (
             {"action": "cancel", "resource": "<b>", "x": 1},
             [
                 "cancel does not accept 'x': it accepts by, cluster, reason, request, resource",
                 f"resource is '<b>': expected a Pacemaker resource name, {NAME_FORMAT}",
-                "cluster is missing: expected a cluster name",
+                MISSING_CLUSTER,
             ],
         ),
     ],
@@ -153,7 +162,8 @@ def test_every_action_refuses_a_call_from_a_dashboard_widget(cluster: Cluster) -
 def test_all_validation_errors_are_returned_together(
     aws: AwsEmulator, payload: dict[str, Any], problems: list[str]
 ) -> None:
-    assert assert_refused(aws.invoke("Api", payload).result).split("; ") == problems
+    reason = assert_refused(aws.invoke("Api", payload).result)
+    assert sorted(reason.split("; ")) == sorted(problems)
 
 
 @pytest.mark.parametrize(

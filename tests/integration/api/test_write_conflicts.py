@@ -61,8 +61,8 @@ def test_action_is_applied_once_despite_write_conflicts(
     cluster: Cluster, local: LocalArbiter, request_: dict[str, Any], outcome: str
 ) -> None:
     assert dispatch_with_conflicts(local, cluster, 3, request_)["outcome"] == outcome
-    messages = [entry["message"]["S"] for entry in cluster.history("update")]
-    assert len([entry for entry in messages if entry.startswith(request_["action"])]) == 1
+    rules = [entry["rule"]["S"] for entry in cluster.history("update")]
+    assert rules.count(request_["action"]) == 1
 
 
 def test_action_is_refused_when_every_attempt_conflicts(

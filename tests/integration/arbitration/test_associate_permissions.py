@@ -14,8 +14,8 @@ import pytest
 from botocore.exceptions import ClientError
 from eip_arbiter.aws import ec2 as ec2_address
 from eip_arbiter.aws.ec2 import ElasticIpProvider
-from eip_arbiter.aws.tags import TAG_CLUSTER, TAG_STACK
-from eip_arbiter.ports import UNAUTHORIZED, Ec2Error
+from eip_arbiter.ports import TAG_CLUSTER, TAG_STACK, UNAUTHORIZED, Ec2Error
+from eip_contract.state import ElasticIp
 
 from tests.support.cluster_driver import Cluster
 from tools.lab.emulator.assumptions import INSTANT, Latencies
@@ -41,7 +41,8 @@ def predict_and_move(cluster: Cluster) -> tuple[bool, bool]:
     """Return whether the doctor predicts that n2 can get the IP, and whether n2 then gets it."""
     message = cluster.call_api("doctor")["message"]
     n2 = cluster.world.nodes["n2"]
-    assert message.endswith(f"{n2.instance_id} {n2.interface_id}") == (UNAUTHORIZED in message)
+    advice = f"n2 ({n2.instance_id}, {n2.interface_id}). Run: eip-arbiter join {cluster.id} "
+    assert (advice in message) == (UNAUTHORIZED in message)
     cluster.send(cluster.stands_by("n1"))
     cluster.send(cluster.keeps_claiming("n2", lost=()))
     return UNAUTHORIZED not in message, cluster.world.holder() == "n2"
@@ -80,7 +81,9 @@ def test_address_of_another_stack_is_not_moved_by_instance_id_or_interface_id(
 ) -> None:
     cluster.settle_on_n1()
     tags: Any = [{"Key": TAG_STACK, "Value": "another"}]
-    cluster.local.ec2.create_tags(Resources=[cluster.address.allocation_id], Tags=tags)
+    cluster.local.ec2.create_tags(
+        Resources=[cluster.world.addresses["eip"].allocation_id], Tags=tags
+    )
     assert not predict_and_move(cluster)[1]
 
 
@@ -117,7 +120,9 @@ def attempt_associations(ec2: FakeEc2, times: int) -> list[str]:
     provider, outcomes = ElasticIpProvider(cast("Any", ec2)), []
     for _ in range(times):
         try:
-            outcomes.append(provider.associate("eipalloc-1", "eni-1", "10.0.0.1", "i-1"))
+            outcomes.append(
+                provider.associate(ElasticIp("eipalloc-1", 0), "eni-1", "10.0.0.1", "i-1")
+            )
         except Ec2Error as error:
             outcomes.append(error.code if error.is_denial else "again")
     return outcomes
@@ -133,7 +138,7 @@ def test_missing_tag_does_not_hide_the_error_of_the_other_attempt() -> None:
     ec2 = FakeEc2(InstanceId="Gateway.NotAttached", NetworkInterfaceId=UNAUTHORIZED)
     assert attempt_associations(ec2, 2) == ["Gateway.NotAttached"] * 2
     dry_run_error = ElasticIpProvider(cast("Any", ec2)).dry_run(
-        "eipalloc-1", "eni-1", "10.0.0.1", "i-1"
+        ElasticIp("eipalloc-1", 0), "eni-1", "10.0.0.1", "i-1"
     )
     assert dry_run_error == "Gateway.NotAttached"
 

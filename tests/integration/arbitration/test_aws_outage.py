@@ -10,14 +10,14 @@ from eip_arbiter.ports import Ec2Error
 from eip_contract.report import ReportRejected
 
 from tests.support.cluster_driver import Cluster
-from tests.support.invocations import assert_refused, dead_letters, rules
+from tests.support.invocations import assert_refused, rules
 from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.faults import Mode
 
 
 @pytest.mark.parametrize("mode", ["throttle", "refuse", "error"])
-def test_report_fails_and_becomes_a_dead_letter_if_the_table_is_unavailable(
+def test_report_fails_and_changes_nothing_if_the_table_is_unavailable(
     aws: AwsEmulator, cluster: Cluster, mode: Mode
 ) -> None:
     cluster.settle_on_n1()
@@ -27,10 +27,6 @@ def test_report_fails_and_becomes_a_dead_letter_if_the_table_is_unavailable(
     event = cluster.put(cluster.claims("n2", lost=()))
     (invocation,) = cluster.invocations.of_event(event, count=1)
     assert invocation.error
-
-    (dead_letter,) = cluster.invocations.eventually(lambda: dead_letters(aws))
-    assert dead_letter["requestContext"]["approximateInvokeCount"] == 1
-    assert dead_letter["requestPayload"]["id"] == event
     assert cluster.item() == before
     assert {call.service for call in cluster.calls(since)} == {"dynamodb"}
 
@@ -55,14 +51,11 @@ def test_node_is_registered_after_the_backoff_if_its_lookup_failed(
     assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
 
 
-def test_report_becomes_a_dead_letter_if_the_node_lookup_fails(
-    aws: AwsEmulator, cluster: Cluster
-) -> None:
+def test_report_fails_if_the_node_lookup_fails(aws: AwsEmulator, cluster: Cluster) -> None:
     aws.faults.set("throttle", principal="Arbitration", operation="DescribeInstances")
     event = cluster.put(cluster.claims("n1", lost=()))
     (first,) = cluster.invocations.of_event(event, count=1)
     assert first.error is not None
-    cluster.invocations.eventually(lambda: dead_letters(aws))
 
 
 def test_failover_request_is_refused_with_the_reason_if_the_table_is_unavailable(

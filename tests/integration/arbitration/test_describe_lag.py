@@ -6,7 +6,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from eip_arbiter.decision.models import ELASTIC_IP, Phase
+from eip_arbiter.decision.models import Phase
+from eip_contract.state import ElasticIp
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
@@ -19,13 +20,13 @@ class StaleOnceProvider:
     """An Elastic IP provider whose first lookup returns EC2's state as of an earlier time."""
 
     def __init__(self, local: LocalArbiter, aws: AwsEmulator, as_of: float) -> None:
-        self._ips, self._faults = local.arbiter.providers[ELASTIC_IP], aws.faults
+        self._ips, self._faults = local.arbiter.providers[ElasticIp.kind], aws.faults
         self._faults.describe_as_of = as_of
 
-    def locate(self, allocation_id: str, after_ms: int = 0) -> Any:
+    def locate(self, elastic_ip: ElasticIp, after_ms: int = 0) -> Any:
         if after_ms:
             self._faults.describe_as_of = None
-        return self._ips.locate(allocation_id, after_ms)
+        return self._ips.locate(elastic_ip, after_ms)
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._ips, name)
@@ -116,7 +117,7 @@ class TestStaleDescriptions:
         manual_moves = len(cluster.moves(since))
         local.wait(65)
         report = cluster.runs("n1", public_ips=())
-        replace(local.arbiter, providers={ELASTIC_IP: provider}).on_report(report, local.now_ms)
+        replace(local.arbiter, providers={ElasticIp.kind: provider}).on_report(report, local.now_ms)
         assert len(cluster.moves(since)) == manual_moves
         assert (cluster.address.phase, cluster.address.term) == (Phase.SETTLED, 2)
         assert local.telemetry.get_labels("count") == [], (

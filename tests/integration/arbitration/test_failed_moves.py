@@ -120,9 +120,10 @@ def test_throttled_move_is_resumed_under_the_same_grant_after_two_seconds(
     assert local.telemetry.get_labels("decided")[0] == "R031"
     assert (cluster.address.phase, cluster.address.term) == (Phase.SETTLED, 2)
     assert moved_once_to(cluster, "n2", since)
-    first, second = (entry["message"]["S"] for entry in cluster.history("grant"))
-    assert first.startswith("R050: ")
-    assert second.startswith(f"R070: n2 gets {cluster.public_ip} (eip): n1 stopped")
+    grants = cluster.history("grant")
+    assert [entry["rule"]["S"] for entry in grants] == ["R050", "R070"]
+    second = grants[1]["message"]["S"]
+    assert second.startswith(f"n2 gets {cluster.public_ip} (eip): n1 stopped")
     assert second.endswith(" s) (move delayed: RequestLimitExceeded)"), (
         "Resuming must keep the cause"
     )

@@ -125,7 +125,7 @@ def test_move_is_adopted_once_and_announced_with_its_node_and_time(web: Web) -> 
     web.assert_adopted_on_n2()
     assert [call.service for call in web.cluster.calls(web.since, "local")].count("ec2") == 1
     address = web.cluster.address
-    actual = web.local.arbiter.providers[address.kind].locate(address.allocation_id)
+    actual = web.local.arbiter.providers[address.kind].locate(address.floating_ip)
     assert actual is not None
     assert (address.term, address.association_id) == (2, actual.association_id)
     assert address.fallback_moves == {n2: moved_at_ms}

@@ -10,7 +10,7 @@ from dataclasses import replace
 
 import pytest
 from eip_arbiter.arbitration.mover import FORCE_DISASSOCIATE_AFTER_MS, Mover
-from eip_arbiter.decision.models import ELASTIC_IP, Address, ClusterState, Node, Phase, Policy
+from eip_arbiter.decision.models import Address, ClusterState, Node, Phase, Policy
 from eip_arbiter.ports import (
     ALREADY_ASSOCIATED,
     UNAUTHORIZED,
@@ -20,6 +20,7 @@ from eip_arbiter.ports import (
     FloatingIps,
 )
 from eip_contract.report import ResourceState
+from eip_contract.state import ElasticIp
 
 from tests.support import builders
 from tests.support.cluster_driver import Cluster
@@ -28,7 +29,7 @@ from tools.lab.emulator.cloud import AwsEmulator
 
 NODE = replace(builders.node(2, None), private_ips=("10.0.0.2",))
 MOVING_ADDRESS = Address(
-    *("eip", "eipalloc-1", "203.0.113.1"),
+    *("eip", ElasticIp("eipalloc-1", 0), "203.0.113.1"),
     term=7,
     holder=NODE.instance_id,
     phase=Phase.MOVING,
@@ -47,7 +48,7 @@ class FakeProvider:
 
     def associate(
         self,
-        _allocation_id: str,
+        _elastic_ip: ElasticIp,
         interface_id: str,
         _private_ip: str,
         _instance_id: str = "",
@@ -66,17 +67,17 @@ class FakeProvider:
     def disassociate(self, association_id: str) -> None:
         self.calls.append(f"off {association_id}")
 
-    def dry_run(self, *_args: str, **_kwargs: str) -> None:
+    def dry_run(self, *_args: object, **_kwargs: str) -> None:
         raise AssertionError("A move must not make a dry run")
 
-    def locate(self, _allocation_id: str, after_ms: int = 0) -> Association | None:
+    def locate(self, _elastic_ip: ElasticIp, after_ms: int = 0) -> Association | None:
         raise AssertionError(after_ms)
 
 
 def move(ec2: FakeProvider, address: Address, now_ms: int, node: Node = NODE) -> str:
     with_deadline = replace(address, deadline_ms=now_ms + 10_000)
     state = ClusterState("web", 1, {NODE.instance_id: node}, {"eip": with_deadline})
-    result = Mover({ELASTIC_IP: ec2}, Policy(), lambda: now_ms).move(
+    result = Mover({ElasticIp.kind: ec2}, Policy(), lambda: now_ms).move(
         state, with_deadline, check_first=False
     )
     return result.association.association_id
@@ -137,12 +138,12 @@ def test_associated_address_is_not_taken_without_reassociation(
     cluster.world.associate("n1")
     address = cluster.world.addresses["eip"]
     target = (
-        address.allocation_id,
+        ElasticIp(address.allocation_id, 0),
         cluster.world.nodes["n2"].interface_id,
         cluster.world.nodes["n2"].private_ips[0],
     )
     with pytest.raises(Ec2Error) as raised:
-        local.arbiter.providers[ELASTIC_IP].associate(*target, allow_reassociation=False)
+        local.arbiter.providers[ElasticIp.kind].associate(*target, allow_reassociation=False)
     assert (raised.value.code, raised.value.is_definite) == (ALREADY_ASSOCIATED, True)
     assert not raised.value.is_denial
     assert cluster.world.holder() == "n1"
@@ -179,7 +180,7 @@ class OutageProvider:
 
     def associate(
         self,
-        allocation_id: str,
+        elastic_ip: ElasticIp,
         interface_id: str,
         private_ip: str,
         _instance_id: str = "",
@@ -190,10 +191,10 @@ class OutageProvider:
         if self.first:
             code, self.first = self.first, ""
             raise Ec2Error(code, "not now", FAILURE_KINDS[code])
-        if self.real.locate(allocation_id) is not None:
+        if self.real.locate(elastic_ip) is not None:
             raise Ec2Error("Unavailable", "nothing that is associated is moved")
         return self.real.associate(
-            allocation_id,
+            elastic_ip,
             interface_id,
             private_ip,
             allow_reassociation=allow_reassociation,
@@ -204,11 +205,11 @@ class OutageProvider:
         self.taken_off += 1
         self.real.disassociate(association_id)
 
-    def dry_run(self, *_args: str, **_kwargs: str) -> None:
+    def dry_run(self, *_args: object, **_kwargs: str) -> None:
         raise AssertionError("A move must not make a dry run")
 
-    def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
-        return self.real.locate(allocation_id, after_ms)
+    def locate(self, elastic_ip: ElasticIp, after_ms: int = 0) -> Association | None:
+        return self.real.locate(elastic_ip, after_ms)
 
 
 @pytest.mark.parametrize("first", ["RequestLimitExceeded", "UnauthorizedOperation"])
@@ -218,8 +219,8 @@ def test_error_of_the_first_attempt_does_not_prevent_forced_disassociation(
     """When an Availability Zone fails, many addresses move at once, so throttling is likely."""
     local.settle_on_n1(cluster)
     claim = local.time_out_n1(cluster)
-    ec2 = OutageProvider(local.arbiter.providers[ELASTIC_IP], first)
-    local.arbiter = replace(local.arbiter, providers={ELASTIC_IP: ec2})
+    ec2 = OutageProvider(local.arbiter.providers[ElasticIp.kind], first)
+    local.arbiter = replace(local.arbiter, providers={ElasticIp.kind: ec2})
     local.deliver(claim)
     started_at_ms = local.now_ms
     while (
@@ -242,8 +243,8 @@ def test_retries_once_a_minute_alternate_between_both_kinds_of_attempt(
             raise Ec2Error("Unavailable", association_id)
 
     local.settle_on_n1(cluster)
-    ec2 = FailingProvider(local.arbiter.providers[ELASTIC_IP], first="")
-    local.arbiter = replace(local.arbiter, providers={ELASTIC_IP: ec2})
+    ec2 = FailingProvider(local.arbiter.providers[ElasticIp.kind], first="")
+    local.arbiter = replace(local.arbiter, providers={ElasticIp.kind: ec2})
     local.deliver(local.time_out_n1(cluster))
     local.wait(offset_seconds)
     totals = []
@@ -258,8 +259,8 @@ def test_throttled_move_is_retried_soon_and_never_forces_a_disassociation(
 ) -> None:
     local.settle_on_n1(cluster)
     claim, original_arbiter = local.time_out_n1(cluster), local.arbiter
-    ec2 = OutageProvider(original_arbiter.providers[ELASTIC_IP], "RequestLimitExceeded")
-    local.arbiter = replace(original_arbiter, providers={ELASTIC_IP: ec2})
+    ec2 = OutageProvider(original_arbiter.providers[ElasticIp.kind], "RequestLimitExceeded")
+    local.arbiter = replace(original_arbiter, providers={ElasticIp.kind: ec2})
     local.deliver(claim)
     local.wait(FORCE_DISASSOCIATE_AFTER_MS / 1000)
     retry_seconds = original_arbiter.policy.retry_delay_ms / 1000
@@ -282,8 +283,8 @@ def test_forced_disassociation_completes_a_move_whose_response_was_lost(
     EC2 may then reject an association that already exists. Its documentation does not cover this.
     """
     local.settle_on_n1(cluster)
-    ec2 = LostResponseProvider(local.arbiter.providers[ELASTIC_IP])
-    local.arbiter = replace(local.arbiter, providers={ELASTIC_IP: ec2})
+    ec2 = LostResponseProvider(local.arbiter.providers[ElasticIp.kind])
+    local.arbiter = replace(local.arbiter, providers={ElasticIp.kind: ec2})
     local.deliver(local.time_out_n1(cluster))
     ec2.loses_responses = False
     local.deliver(
@@ -302,7 +303,7 @@ class LostResponseProvider(OutageProvider):
 
     def associate(
         self,
-        allocation_id: str,
+        elastic_ip: ElasticIp,
         interface_id: str,
         private_ip: str,
         _instance_id: str = "",
@@ -310,10 +311,10 @@ class LostResponseProvider(OutageProvider):
         allow_reassociation: bool = True,
         trust_describe: bool = False,
     ) -> str:
-        if not allow_reassociation and self.real.locate(allocation_id):
+        if not allow_reassociation and self.real.locate(elastic_ip):
             raise Ec2Error(ALREADY_ASSOCIATED, "already associated", FailureKind.REJECTED)
         association_id = self.real.associate(
-            allocation_id,
+            elastic_ip,
             interface_id,
             private_ip,
             allow_reassociation=allow_reassociation,
@@ -329,8 +330,8 @@ def test_ip_is_not_disassociated_from_a_node_that_still_serves(
     cluster: Cluster, local: LocalArbiter, evidence: str
 ) -> None:
     local.settle_on_n1(cluster)
-    ec2 = OutageProvider(local.arbiter.providers[ELASTIC_IP], first="")
-    local.arbiter = replace(local.arbiter, providers={ELASTIC_IP: ec2})
+    ec2 = OutageProvider(local.arbiter.providers[ElasticIp.kind], first="")
+    local.arbiter = replace(local.arbiter, providers={ElasticIp.kind: ec2})
     local.deliver(local.time_out_n1(cluster))
 
     for _ in range(10):

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 from eip_arbiter.api.requests import RefusedError
-from eip_arbiter.aws.tags import TAG_CLUSTER, TAG_STACK
+from eip_arbiter.ports import TAG_CLUSTER, TAG_STACK
 from eip_contract.report import ReportRejected
 
 from tests.support.cluster_driver import Cluster
@@ -129,7 +129,7 @@ class TestAttackerWithTagPermissions:
         for _ in range(2):
             local_reconciler.run_once()
             local.deliver(mine.runs("n1"), after_seconds=20)
-        assert (mine.address.allocation_id, len(theirs.moves())) == (allocation_id(mine), 1)
+        assert (mine.address.id, len(theirs.moves())) == (allocation_id(mine), 1)
 
     def test_claim_is_granted_after_the_address_is_disassociated(
         self, blocked_cluster: Cluster, local: LocalArbiter

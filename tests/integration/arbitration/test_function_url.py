@@ -90,7 +90,7 @@ def test_agent_waits_for_the_response_as_long_as_the_function_may_run(
     cluster: Cluster,
 ) -> None:
     assert (
-        int(cluster.aws.stack.resources["ArbitrationUrgent"].properties["Timeout"])
+        int(cluster.aws.stack.resources["Arbitration"].properties["Timeout"])
         == FUNCTION_TIMEOUT_SECONDS
     )
     cluster.settle_on_n1()

@@ -12,8 +12,9 @@ from typing import Any
 import pytest
 
 from tests.support.cluster_driver import Cluster
-from tests.support.invocations import dead_letters, rules
+from tests.support.invocations import rules
 from tests.support.local_arbiter import LocalArbiter
+from tests.support.local_reconciler import LocalReconciler
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.runtime import Invocation
 
@@ -43,27 +44,29 @@ def test_claimant_gets_the_address_immediately_when_the_holder_instance_stops(
     assert [invocation.error for invocation in invocations] == [None, None]
     assert cluster.world.holder() == cluster.holder == "n2"
     assert (cluster.address.rule, cluster.address.term) == ("R060", 2)
-    assert [call.operation for call in cluster.calls(since, "ArbitrationUrgent")].count(
+    assert [call.operation for call in cluster.calls(since, "Arbitration")].count(
         "AssociateAddress"
     ) == 1
     (entry,) = cluster.history("grant")[1:]
     assert "EC2 reports that n1 is" in entry["message"]["S"]
 
 
-def test_state_event_is_retried_after_dynamodb_errors(aws: AwsEmulator, cluster: Cluster) -> None:
-    # EC2 sends the event only once. Without it, n2 would have to wait for the holder to time out.
-    cluster.settle_on_n1()
-    cluster.send(cluster.keeps_claiming("n2"))
-    aws.faults.set(
-        "error", service="dynamodb", principal="ArbitrationUrgent", operation="GetItem", times=2 * 2
-    )
+def test_failover_happens_and_termination_is_noticed_if_the_state_events_are_lost(
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter, local_reconciler: LocalReconciler
+) -> None:
+    """EC2 sends each event once, and Lambda does not retry it."""
     instance = cluster.instance("n1")
-    aws.set_instance_state(instance, "stopping")
-    detail = {"instance-id": instance, "state": "stopping"}
-    invocations = cluster.invocations.wait(lambda payload: payload.get("detail") == detail, count=3)
-    assert [invocation.error is None for invocation in invocations] == [False, False, True]
-    assert (cluster.holder, cluster.address.rule) == ("n2", "R060")
-    assert dead_letters(aws) == []
+    aws.faults.set("error", service="dynamodb", principal="Arbitration")
+    invocations = change_instance_state(cluster, "n1", "shutting-down", "terminated")
+    assert all(invocation.error for invocation in invocations)
+
+    local.deliver(local.time_out_n1(cluster))
+    assert cluster.world.holder() == cluster.holder == "n2"
+
+    local_reconciler.run_once()
+    event = cluster.snapshot.nodes[instance].ec2_event
+    assert event is not None
+    assert event.state == "terminated"
 
 
 @pytest.mark.parametrize("minutes", [1, 3])
@@ -107,7 +110,7 @@ def test_state_event_of_an_unknown_instance_costs_one_read_and_changes_nothing(
     before, since = cluster.table(), aws.journal.now()
     stopping, stopped = change_instance_state(cluster, "n1", "stopping", "stopped")
     assert (stopping.error, stopping.logs, stopped.error, stopped.logs) == (None, (), None, ())
-    assert [call.operation for call in cluster.calls(since, "ArbitrationUrgent")] == [
+    assert [call.operation for call in cluster.calls(since, "Arbitration")] == [
         "GetItem",
         "GetItem",
     ]

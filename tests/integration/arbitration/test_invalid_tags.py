@@ -7,10 +7,11 @@ from typing import Any
 
 import pytest
 from eip_arbiter.aws.ec2 import ElasticIpProvider
-from eip_arbiter.aws.tags import TAG_CLUSTER, validate_address_tags, validate_instance_tags
+from eip_arbiter.aws.tags import validate_address_tags, validate_instance_tags
 from eip_arbiter.decision.models import Node
+from eip_arbiter.ports import TAG_CLUSTER
 from eip_contract.report import ReportRejected
-from eip_contract.state import STATE_SORT_KEY, cluster_partition_key, read_status
+from eip_contract.state import STATE_SORT_KEY, ElasticIp, cluster_partition_key, read_status
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
@@ -138,7 +139,7 @@ class TestAddressTags:
                 cluster.runs("n1", incarnation=incarnation), after_seconds=10
             )
             local_reconciler.local.deliver(cluster.stands_by("n2", incarnation=incarnation))
-        assert cluster.address.private_ip_index == 0
+        assert cluster.address.floating_ip == ElasticIp(allocation_id(cluster), 0)
         (description,) = ec2.describe_addresses(AllocationIds=[allocation_id(cluster)])["Addresses"]
         assert description["PrivateIpAddress"] == node(cluster, "n1").private_ips[0]
 
@@ -156,7 +157,7 @@ class TestNodeTags:
         )
         assert expected in str(local_reconciler.local.telemetry)
         assert expected in node(cluster, "n2").tag_errors
-        prefix = "n2 has an invalid tag: tag eip-arbiter:interface is"
+        prefix = "n2 has a tag error: tag eip-arbiter:interface is"
         assert f"{prefix} {expected}" in doctor_problems(local_reconciler.local, cluster)
         item = aws.client("dynamodb", "inspector").get_item(
             TableName=cluster.table_name,
@@ -188,7 +189,8 @@ class TestNodeTags:
         local.deliver(cluster.claims("n1", lost=()))
         local.deliver(cluster.stands_by("n2"))
         local.deliver(cluster.runs("n1", incarnation=2), after_seconds=10)
-        assert (cluster.holder, cluster.address.private_ip_index) == ("n1", 1)
+        assert cluster.holder == "n1"
+        assert cluster.address.floating_ip == ElasticIp(allocation_id(cluster), 1)
         # The wait resets the Describe backoff that began when n2 registered.
         local.deliver(cluster.stands_by("n1", incarnation=2), after_seconds=600)
         ec2.unassign_private_ip_addresses(

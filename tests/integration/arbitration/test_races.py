@@ -12,8 +12,9 @@ from typing import Any
 
 import pytest
 from eip_arbiter.arbitration.arbiter import Arbiter
-from eip_arbiter.decision.models import ELASTIC_IP, ClusterState, Phase
+from eip_arbiter.decision.models import ClusterState, Phase
 from eip_arbiter.ports import Committed
+from eip_contract.state import ElasticIp
 
 from tests.support.cluster_driver import Cluster
 from tests.support.fake_telemetry import FakeTelemetry
@@ -206,12 +207,12 @@ class InterceptingProvider:
         self._local, self._callbacks, self._slow = local, [callback], slow
 
     def associate(
-        self, *arguments: str, allow_reassociation: bool = True, trust_describe: bool = False
+        self, *arguments: Any, allow_reassociation: bool = True, trust_describe: bool = False
     ) -> str:
         callback = self._callbacks.pop() if self._callbacks else lambda: None
         if self._slow:
             callback()
-        association_id = self._local.arbiter.providers[ELASTIC_IP].associate(
+        association_id = self._local.arbiter.providers[ElasticIp.kind].associate(
             *arguments, allow_reassociation=allow_reassociation, trust_describe=trust_describe
         )
         if not self._slow:
@@ -219,7 +220,7 @@ class InterceptingProvider:
         return association_id
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self._local.arbiter.providers[ELASTIC_IP], name)
+        return getattr(self._local.arbiter.providers[ElasticIp.kind], name)
 
 
 def move_back_to_n1(local: LocalArbiter, cluster: Cluster) -> None:
@@ -248,7 +249,7 @@ def test_denial_is_stored_after_a_write_conflict_unless_the_move_was_superseded(
         inject_associate_fault("error", code="UnauthorizedOperation", status=403)
 
     provider = InterceptingProvider(local, change_state_and_deny_move, slow=True)
-    replace(local.arbiter, providers={ELASTIC_IP: provider}).on_report(claim, local.now_ms)
+    replace(local.arbiter, providers={ElasticIp.kind: provider}).on_report(claim, local.now_ms)
     assert "MoveFailed" in local.telemetry.get_labels("count")
     address = cluster.address
     expected = ("n1", 3, 0) if is_superseded else ("n2", 2, 2)
@@ -263,7 +264,9 @@ class TestChangeBetweenGrantAndConfirmation:
         local.settle_on_n1(cluster)
         claim = local.time_out_n1(cluster)
         interceptor = InterceptingProvider(local, during_move)
-        replace(local.arbiter, providers={ELASTIC_IP: interceptor}).on_report(claim, local.now_ms)
+        replace(local.arbiter, providers={ElasticIp.kind: interceptor}).on_report(
+            claim, local.now_ms
+        )
 
     def test_request_for_the_same_node_survives_the_confirmation(
         self, cluster: Cluster, local: LocalArbiter
@@ -305,7 +308,7 @@ def test_node_that_loses_its_tag_during_a_move_stays_until_the_move_settles(
         holders.append(cluster.holder)
 
     provider = InterceptingProvider(local, retag_n2, slow=True)
-    replace(local.arbiter, providers={ELASTIC_IP: provider}).on_report(claim, local.now_ms)
+    replace(local.arbiter, providers={ElasticIp.kind: provider}).on_report(claim, local.now_ms)
     assert holders == ["n2"]
     assert (cluster.address.term, cluster.address.phase) == (2, Phase.SETTLED)
     local.deliver(cluster.claims("n2", incarnation=3), after_seconds=60)
@@ -331,7 +334,7 @@ class TestLateCallAfterNewerMove:
             then()
 
         slow = InterceptingProvider(local, move_back, slow=True)
-        arbiter = replace(long_running(local), providers={ELASTIC_IP: slow})
+        arbiter = replace(long_running(local), providers={ElasticIp.kind: slow})
         arbiter.on_report(claim, local.now_ms)
 
     def test_invocation_that_made_the_late_call_moves_the_address_back(
@@ -387,7 +390,7 @@ class TestLateCallDuringNewerMove:
 
         def claim_on_n1() -> None:
             provider = InterceptingProvider(local, wait_for_late_call)
-            arbiter = replace(local.arbiter, providers={ELASTIC_IP: provider})
+            arbiter = replace(local.arbiter, providers={ElasticIp.kind: provider})
             states.append(arbiter.on_report(cluster.claims("n1", lost=()), local.now_ms))
 
         newer_move = threading.Thread(target=claim_on_n1)
@@ -401,7 +404,7 @@ class TestLateCallDuringNewerMove:
 
         late_provider = InterceptingProvider(local, start_newer_move, slow=True)
         since = aws.journal.now()
-        replace(long_running(local), providers={ELASTIC_IP: late_provider}).on_report(
+        replace(long_running(local), providers={ElasticIp.kind: late_provider}).on_report(
             claim, local.now_ms
         )
         assert cluster.world.holder() == "n2", "The late call must have moved the address to n2"

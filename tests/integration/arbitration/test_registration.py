@@ -125,7 +125,7 @@ class TestNodeWithItsOwnElasticIp:
         local.deliver(cluster.stands_by("n2", incarnation=2))
         after = cluster.snapshot.nodes[cluster.instance("n2")]
         assert after.own_elastic_ips == {secondary_ip: own}
-        assert after.displaced_elastic_ip(0) is None
+        assert after.displaced_elastic_ip(cluster.address.floating_ip) is None
         assert local.request_failover(cluster)["outcome"] == "accepted"
 
     def test_auto_assigned_ip_and_floating_ip_do_not_count_as_own_ips(
@@ -198,11 +198,12 @@ def untag(aws: AwsEmulator, resource: str) -> None:
     aws.client("ec2", "inspector").delete_tags(Resources=[resource], Tags=[{"Key": CLUSTER_TAG}])
 
 
-def test_untagged_node_is_removed_when_its_agent_restarts(
+def test_untagged_node_outside_corosync_is_removed_when_its_agent_restarts(
     aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     instance = cluster.instance("n2")
+    local.deliver(cluster.runs("n1", lost=("n2",)))
     untag(aws, instance)
     local.deliver(cluster.stands_by("n2", incarnation=2))
     expected = f"n2 ({instance}) lost its tag and was removed from {cluster.id}"

@@ -12,7 +12,7 @@ import pytest
 
 from tests import ROOT
 from tests.support.cluster_driver import Cluster
-from tests.support.invocations import dead_letters, lines, metrics
+from tests.support.invocations import lines, metrics
 from tools.lab.emulator.runtime import Invocation
 from tools.lab.emulator.world import CLUSTER_TAG
 
@@ -22,7 +22,7 @@ ACCEPTED = sorted((ROOT / "events" / "accepted").glob("*.json"))
 
 @dataclass
 class NoChangeGuard:
-    """Asserts that the table, the addresses and the dead-letter queue do not change."""
+    """Asserts that the table and the addresses do not change."""
 
     cluster: Cluster
 
@@ -34,7 +34,6 @@ class NoChangeGuard:
     def __exit__(self, *_error: object) -> None:
         assert self.cluster.table() == self.before
         assert self.cluster.aws.journal.moves(since=self.since) == []
-        assert dead_letters(self.cluster.aws) == []
 
 
 @pytest.fixture
@@ -46,7 +45,7 @@ def no_changes(shared_cluster: Cluster) -> Iterator[NoChangeGuard]:
 def assert_rejected(invocation: Invocation, reason: str) -> str:
     """Assert that the rejection was logged once and counted by reason, and return its details.
 
-    The invocation must succeed, so that Lambda does not retry it.
+    The invocation must succeed, so that it does not count toward the arbiter's alarm.
     """
     assert invocation.error is None
     (entry,) = lines(invocation)

@@ -45,7 +45,7 @@ def test_reconciler_moves_the_elastic_ip_back_from_the_primary_private_ip(
     n1 = second_ip_cluster.world.nodes["n1"]
     assert associated_private_ip(aws, second_ip_cluster) == n1.private_ips[1]
     aws.client("ec2", "lab").associate_address(
-        AllocationId=second_ip_cluster.address.allocation_id,
+        AllocationId=second_ip_cluster.world.addresses["eip"].allocation_id,
         InstanceId=n1.instance_id,
         AllowReassociation=True,
     )
@@ -59,8 +59,10 @@ def test_reconciler_moves_the_elastic_ip_back_from_the_primary_private_ip(
     local_reconciler.run_once()
     assert associated_private_ip(aws, second_ip_cluster) == n1.private_ips[1]
     assert (second_ip_cluster.holder, second_ip_cluster.address.term) == ("n1", 1)
-    assert second_ip_cluster.history("update")[0]["message"]["S"] == (
-        f"R031: {second_ip_cluster.public_ip} is being moved back to n1: "
+    entry = second_ip_cluster.history("update")[0]
+    assert entry["rule"]["S"] == "R031"
+    assert entry["message"]["S"] == (
+        f"{second_ip_cluster.public_ip} is being moved back to n1: "
         f"EC2 showed it on {n1.private_ips[0]} instead of {n1.private_ips[1]}"
     )
 

@@ -9,7 +9,8 @@ from dataclasses import replace
 
 import pytest
 from eip_arbiter.dashboard.pages import Dashboard
-from eip_arbiter.decision.models import ELASTIC_IP, Phase
+from eip_arbiter.decision.models import Phase
+from eip_contract.state import ElasticIp
 
 from tests.integration.arbitration.test_races import InterceptingProvider, long_running
 from tests.support.cluster_driver import Cluster
@@ -155,7 +156,7 @@ def test_late_call_is_not_repaired_toward_a_node_that_has_stopped(
         assert (cluster.holder, cluster.address.phase) == ("n1", Phase.SETTLED)
 
     slow = InterceptingProvider(local, fail_back_and_stop, slow=True)
-    replace(long_running(local), providers={ELASTIC_IP: slow}).on_report(claim, local.now_ms)
+    replace(long_running(local), providers={ElasticIp.kind: slow}).on_report(claim, local.now_ms)
     assert cluster.world.holder() == "n2", "n2 may be serving without being able to report it"
 
     local.deliver(cluster.claims("n1", lost=()), after_seconds=2)

@@ -38,8 +38,8 @@ def drop_responses(aws: AwsEmulator) -> Callable[..., None]:
     return drop_responses
 
 
-def history_messages(cluster: Cluster, kind: str = "update") -> list[str]:
-    return [entry["message"]["S"] for entry in cluster.history(kind)]
+def history_messages(cluster: Cluster) -> list[str]:
+    return [entry["message"]["S"] for entry in cluster.history("update")]
 
 
 class TestOneLostResponse:
@@ -60,7 +60,7 @@ class TestOneLostResponse:
         drop_responses()
         response = local.call_api({"action": "remove-node", "cluster": cluster.id, "node": "n2"})
         assert response["outcome"] == "removed"
-        assert [entry.partition(":")[0] for entry in history_messages(cluster)] == ["remove-node"]
+        assert [entry["rule"]["S"] for entry in cluster.history("update")] == ["remove-node"]
 
     @pytest.mark.parametrize("first_call", [1, 2, 3], ids=["report", "grant", "confirmation"])
     def test_failover_completes_whichever_write_is_affected(
@@ -162,7 +162,7 @@ class TestHistoryWriteFails:
         local.deliver(cluster.runs("n2"), after_seconds=1)
         assert local.calls.made[1:] == ["UpdateItem", "PutItem", "UpdateItem"]
         assert cluster.granted_terms() == [1, 2]
-        assert history_messages(cluster, "grant")[-1].startswith("R070: ")
+        assert cluster.history("grant")[-1]["rule"]["S"] == "R070"
         local.clear_records()
         local.deliver(cluster.runs("n2"), after_seconds=1)
         assert local.calls.made == ["UpdateItem"]

@@ -1,4 +1,4 @@
-"""Tests for the deployed dashboard function: its content, its AWS calls and its links."""
+"""Tests for the deployed dashboard widget: its content, its AWS calls and its links."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.dashboard.pages import DESCRIPTION, Dashboard
-from eip_arbiter.health.models import AlertState, CheckResult, Ec2Findings
+from eip_arbiter.health.models import AlertState, CheckResult, DryRuns
 
 from tests.support.cluster_driver import Cluster
 from tests.support.fleet import build_recording_store, fleet
@@ -22,7 +22,9 @@ XSS_PAYLOAD = "<img src=x onerror=alert(1)>&amp;\"'"
 
 
 def invoke_widget(cluster: Cluster, /, **event: Any) -> str:
-    invocation = cluster.aws.invoke("Dashboard", {"cluster": cluster.id, **event})
+    invocation = cluster.aws.invoke(
+        "ReadOnlyApi", {"cluster": cluster.id, "widgetContext": {}, **event}
+    )
     assert invocation.error is None, invocation.error
     assert isinstance(invocation.result, str)
     return invocation.result
@@ -47,7 +49,7 @@ def test_cluster_page_makes_three_calls_and_writes_nothing(
     invoke_widget(steady_cluster)
     before, since = steady_cluster.table(), aws.journal.now()
     page = invoke_widget(steady_cluster)
-    operations = [call.operation for call in steady_cluster.calls(since, "Dashboard")]
+    operations = [call.operation for call in steady_cluster.calls(since, "ReadOnlyApi")]
     assert operations == ["GetItem", "BatchGetItem", "Query"]
     assert steady_cluster.table() == before
     assert f"{steady_cluster.public_ip}n1yes" in sanitize_widget(page).root.get_text()
@@ -78,13 +80,26 @@ def test_page_shows_error_when_dynamodb_fails(
 def test_link_invokes_the_dashboard_function_even_if_the_event_names_another(
     aws: AwsEmulator, steady_cluster: Cluster
 ) -> None:
-    api_arn, dashboard_arn = (aws.functions.get(name).spec.arn for name in ("Api", "Dashboard"))
+    api_arn, dashboard_arn = (aws.functions.get(name).spec.arn for name in ("Api", "ReadOnlyApi"))
     params = {"endpoint": api_arn, "action": "failover"}
     page = invoke_widget(steady_cluster, **params, widgetContext={"params": params})
     links = [node for node in sanitize_widget(page).root.walk() if node.tag == ACTION]
     assert {link.attributes["endpoint"] for link in links} == {dashboard_arn}
     payloads = [json.loads(link.get_text()) for link in links]
     assert payloads == [{"cluster": ""}, {"cluster": steady_cluster.id}]
+
+
+@pytest.mark.parametrize("action", ["failover", "doctor"])
+def test_widget_call_renders_the_page_and_runs_no_action(
+    aws: AwsEmulator, steady_cluster: Cluster, action: str
+) -> None:
+    request = {"action": action, "cluster": steady_cluster.id, "target": "n2", "force": True}
+    before, since = steady_cluster.table(), aws.journal.now()
+    page = invoke_widget(steady_cluster, **request, widgetContext={"params": request})
+    assert f"<h2>{steady_cluster.id}</h2>" in page
+    operations = {call.operation for call in steady_cluster.calls(since, "ReadOnlyApi")}
+    assert operations == {"GetItem", "BatchGetItem", "Query"}
+    assert steady_cluster.table() == before
 
 
 def test_markup_from_node_is_shown_as_text(steady_cluster: Cluster) -> None:
@@ -143,10 +158,11 @@ def test_page_shows_reconcilers_ec2_findings_and_their_start_time(
     local.deliver(cluster.runs("n1"))
     local.deliver(cluster.stands_by("n2"))
     n2 = cluster.instance("n2")
-    findings = Ec2Findings(local.now_ms, dry_run_errors={n2: "UnauthorizedOperation"})
+    dry_runs = DryRuns(local.now_ms, errors={"eip": {n2: "UnauthorizedOperation"}})
     alerts = {"move-refused": AlertState(since_ms=local.now_ms - 300_000)}
     fleet_store = DynamoDbFleetStore(local.dynamodb, cluster.table_name)
-    fleet_store.save_check(cluster.id, CheckResult({"eip": findings}, alerts=alerts))
+    fleet_store.save_check(cluster.id, CheckResult(alerts=alerts))
+    fleet_store.save_dry_runs(cluster.id, dry_runs)
     page = render_page(dashboard, cluster)
     assert 'refuses to move the floating IP.</b><span class="dim"> Started 5 min ago.<' in page
     assert (

@@ -7,9 +7,9 @@ from dataclasses import replace
 
 import pytest
 from eip_arbiter.arbitration.notifications import PROBLEM_OPENED, PROBLEM_RESOLVED
+from eip_arbiter.aws.fleet_store import CHECK_SORT_KEY
 from eip_contract.report import NodeReport, PacemakerStatus
 from eip_contract.service import ServiceInstance, ServiceStatus
-from eip_contract.state import CHECK_SORT_KEY
 
 from tests.support.alerted_cluster import AlertedCluster, with_lost_peer
 from tests.support.cluster_driver import Cluster
@@ -187,7 +187,7 @@ def test_idle_cluster_causes_no_write_to_its_check_item(web: AlertedCluster) -> 
     finally:
         for hook in hooks:
             web.local.dynamodb.meta.events.unregister(hook, record_key)
-    assert idle_keys == {"state", "ran"}, "only the reports and the start and end of each run"
+    assert idle_keys == {"state", "last-run"}, "only the reports and the start and end of each run"
     assert CHECK_SORT_KEY in keys
 
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 from eip_arbiter.aws.fleet_store import CLUSTERS_PER_READ, DynamoDbFleetStore
 from eip_arbiter.decision.models import Phase
-from eip_arbiter.health.models import AlertState, Assignment, CheckResult, Ec2Findings
+from eip_arbiter.health.models import AlertState, Assignment, CheckResult, DryRuns, Ec2Findings
 from eip_arbiter.ports import Ec2Error
 from eip_arbiter.reconciler.loop import RUN_TIME_LIMIT_MS
 
@@ -17,11 +17,14 @@ from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import HEALTHY_GAUGES, IsolatedFleetStore, LocalReconciler
 from tools.lab.emulator.cloud import AwsEmulator
 
-HEALTHY_RESULT = CheckResult(assignments={"eip": Assignment(1, "n1")})
+
+def build_healthy_result(cluster: Cluster) -> CheckResult:
+    seen_tags = (f"{cluster.public_ip} eip-arbiter:resource",)
+    return CheckResult(seen_tags=seen_tags, assignments={"eip": Assignment(1, "n1")})
 
 
 class TestDeployedFunction:
-    def test_run_on_healthy_cluster_makes_two_describe_calls_and_only_dry_runs(
+    def test_run_on_healthy_cluster_makes_two_describe_calls_and_changes_nothing(
         self, aws: AwsEmulator, cluster: Cluster
     ) -> None:
         cluster.settle_on_n1()
@@ -39,12 +42,7 @@ class TestDeployedFunction:
         assert operations.count("GetItem") == operations.count("PutEvents") == 1
         assert operations.count("BatchGetItem") == -(-clusters // CLUSTERS_PER_READ)
         assert operations.count("UpdateItem") == 2, "only the start and the end of the run"
-        assert {"PutItem", "Publish"}.isdisjoint(operations)
-        dry_runs = [
-            c for c in cluster.calls(since, "Reconciler") if c.operation == "AssociateAddress"
-        ]
-        assert dry_runs
-        assert {call.outcome for call in dry_runs} == {"DryRunOperation"}
+        assert {"AssociateAddress", "PutItem", "Publish"}.isdisjoint(operations)
         assert cluster.moves(since) == []
         gauges = [(name, "Stack", "eip-arbiter", 0) for name in HEALTHY_GAUGES]
         assert metrics(invocation) == gauges
@@ -86,7 +84,9 @@ class TestReadiness:
         before = local_reconciler.cluster.item()
         assert local_reconciler.run_once(1) == {"clusters": 1, "not_ready": 0}
         assert local_reconciler.gauges == [HEALTHY_GAUGES]
-        assert local_reconciler.last_check == HEALTHY_RESULT
+        assert replace(local_reconciler.last_check, dry_runs=DryRuns()) == build_healthy_result(
+            local_reconciler.cluster
+        )
         assert local_reconciler.cluster.item() == before
         assert local_reconciler.notifier.records == []
 
@@ -101,19 +101,19 @@ class TestReadiness:
         local_reconciler.send_heartbeats()
         local_reconciler.run_once(1)
         assert local_reconciler.notifier.kinds == ["Problem Opened", "Problem Resolved"]
-        opened, resolved = (
-            entry["message"]["S"] for entry in local_reconciler.cluster.history("update")
-        )
+        entries = local_reconciler.cluster.history("update")
+        assert [entry["rule"]["S"] for entry in entries] == ["problem", "problem"]
+        opened, resolved = (entry["message"]["S"] for entry in entries)
         cluster_id = local_reconciler.cluster.id
         message = f"{cluster_id} is at risk: no node could take over if the active node failed."
-        assert opened.startswith(
-            f"problem: {message} n2 is unhealthy: its agent reports “disk full”."
-        )
-        assert resolved.startswith(f"problem: Resolved: {cluster_id} is ok again.")
+        assert opened.startswith(f"{message} n2 is unhealthy: its agent reports “disk full”.")
+        assert resolved.startswith(f"Resolved: {cluster_id} is ok again.")
         local_reconciler.local.wait(3_600)
         local_reconciler.send_heartbeats()
         local_reconciler.run_once(1)
-        assert local_reconciler.last_check == HEALTHY_RESULT
+        assert replace(local_reconciler.last_check, dry_runs=DryRuns()) == build_healthy_result(
+            local_reconciler.cluster
+        )
 
     def test_dry_run_detects_missing_permission_before_failover(
         self, aws: AwsEmulator, local_reconciler: LocalReconciler
@@ -127,27 +127,12 @@ class TestReadiness:
         )
         local_reconciler.send_heartbeats()
         local_reconciler.run_once(1)
+        n2 = local_reconciler.cluster.world.nodes["n2"]
         assert local_reconciler.problems == (
-            "n2 cannot get the floating IP: an EC2 dry run failed with UnauthorizedOperation."
+            "n2 cannot get the floating IP: an EC2 dry run failed with UnauthorizedOperation. "
+            f"The eip-arbiter:cluster tag may be missing on {n2.instance_id} or {n2.interface_id}."
         )
         assert [each.kind for each in local_reconciler.health.problems] == ["move-refused"]
-
-    def test_dry_run_error_is_kept_until_next_dry_run(
-        self, aws: AwsEmulator, local_reconciler: LocalReconciler
-    ) -> None:
-        code, move = "UnauthorizedOperation", "AssociateAddress"
-        fault = aws.faults.set("error", principal="local", operation=move, code=code, status=403)
-        local_reconciler.send_heartbeats()
-        local_reconciler.run_once(1)
-        first_findings = local_reconciler.last_check.ec2["eip"]
-        local_reconciler.send_heartbeats(health_failures=("disk full",))
-        local_reconciler.run_once(1)
-        later_findings = local_reconciler.last_check.ec2["eip"]
-        assert later_findings.dry_run_errors == first_findings.dry_run_errors
-        fault.clear()
-        local_reconciler.send_heartbeats()
-        local_reconciler.run_once(1)
-        assert local_reconciler.last_check.ec2 == {}
 
     def test_deleted_interface_is_replaced_with_interface_from_ec2(
         self, local_reconciler: LocalReconciler
@@ -163,15 +148,6 @@ class TestReadiness:
         assert (
             local_reconciler.cluster.snapshot.nodes[n2.instance_id].interface_id == n2.interface_id
         )
-
-    def test_unhealthy_standby_node_gets_no_dry_run(
-        self, aws: AwsEmulator, local_reconciler: LocalReconciler
-    ) -> None:
-        local_reconciler.send_heartbeats(health_failures=("disk full",))
-        since = aws.journal.now()
-        local_reconciler.run_once(1)
-        operations = [call.operation for call in local_reconciler.cluster.calls(since, "local")]
-        assert "AssociateAddress" not in operations
 
     def test_stale_ec2_data_right_after_move_is_not_drift(
         self, aws: AwsEmulator, local_reconciler: LocalReconciler, cluster: Cluster
@@ -271,10 +247,12 @@ class TestWithoutReports:
 def test_fleet_store_returns_saved_checks_silences_and_cluster_ids(
     local_reconciler: LocalReconciler,
 ) -> None:
-    findings = Ec2Findings(3, "c", dry_run_errors={"i-0aaaaaaaaaaaaaaa1": "d"})
+    findings = Ec2Findings(3, "c")
     result = CheckResult(
         ec2={"eip": findings},
         tag_errors=("b",),
+        seen_tags=("f",),
+        lost_tags=("g",),
         alerts={"down": AlertState(1, "critical", ("eip",), is_unconfirmed=True)},
         assignments={"eip": Assignment(2, "n1")},
         unsent_events=({"detail_type": "a", "detail": {"message": "“b”"}},),
@@ -285,8 +263,12 @@ def test_fleet_store_returns_saved_checks_silences_and_cluster_ids(
     assert store.read_last_check(local_reconciler.cluster.id) == result
     store.save_silences(local_reconciler.cluster.id, {"a": 5, "b": 6})
     store.save_silences(local_reconciler.cluster.id, {"a": 0})
+    dry_runs = DryRuns(7, "e", {"eip": {"i-0aaaaaaaaaaaaaaa1": "d"}}, failing_since_ms=4)
+    store.save_dry_runs(local_reconciler.cluster.id, dry_runs)
     store.save_check(local_reconciler.cluster.id, result)
-    assert store.read_last_check(local_reconciler.cluster.id) == replace(result, silences={"b": 6})
+    assert store.read_last_check(local_reconciler.cluster.id) == replace(
+        result, silences={"b": 6}, dry_runs=dry_runs
+    )
     assert store.read_last_check("nobody") == CheckResult()
     original_ids = store.list_cluster_ids()
     store.save_cluster_ids(original_ids | {"a", "b"})

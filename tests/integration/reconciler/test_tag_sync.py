@@ -36,10 +36,11 @@ def node(local_reconciler: LocalReconciler, name: str) -> Node:
 
 
 class TestNodeSync:
-    def test_untagged_node_is_removed_and_its_reports_are_rejected(
+    def test_untagged_node_outside_corosync_is_removed_and_its_reports_are_rejected(
         self, ec2: Any, local_reconciler: LocalReconciler
     ) -> None:
         instance = local_reconciler.cluster.instance("n2")
+        local_reconciler.local.deliver(local_reconciler.cluster.runs("n1", lost=("n2",)))
         untag(ec2, instance)
         local_reconciler.run_once(1)
         assert set(local_reconciler.cluster.snapshot.nodes) == {

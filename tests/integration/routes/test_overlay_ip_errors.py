@@ -15,6 +15,7 @@ from eip_arbiter.health.checker import HealthChecker
 from eip_arbiter.ports import Ec2Error
 from eip_arbiter.reconciler.loop import Reconciler
 from eip_contract.report import NodeReport
+from eip_contract.state import OverlayIp
 
 from tests.integration.routes.test_overlay_ip import deny_route_changes
 from tests.support.cluster_driver import Cluster
@@ -300,14 +301,15 @@ def test_dry_run_covers_each_table_and_raises_on_throttling(
     tables = route_to_n1(routing, overlay_cluster)
     address = overlay_cluster.address
     provider = routing.arbiter.providers[address.kind]
-    assert len(address.allocation_id.split(",")) == len(tables)
+    assert isinstance(address.floating_ip, OverlayIp)
+    assert len(address.floating_ip.route_table_ids) == len(tables)
     interface_id = overlay_cluster.world.nodes["n2"].interface_id
     fault = aws.faults.set("throttle", service="ec2", operation="ReplaceRoute", resource=tables[1])
     with pytest.raises(Ec2Error) as inconclusive:
-        provider.dry_run(address.allocation_id, interface_id, "")
+        provider.dry_run(address.floating_ip, interface_id, "")
     assert inconclusive.value.code == "RequestLimitExceeded"
     fault.clear()
-    assert provider.dry_run(address.allocation_id, interface_id, "") is None
+    assert provider.dry_run(address.floating_ip, interface_id, "") is None
 
 
 def test_deleted_route_is_not_created_when_no_time_is_left(

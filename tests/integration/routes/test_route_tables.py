@@ -10,6 +10,7 @@ from eip_arbiter.aws.clients import EC2_CONFIG, EC2_ROUTE_READ_CONFIG
 from eip_arbiter.aws.routes import RouteProvider
 from eip_arbiter.decision.models import Address
 from eip_arbiter.ports import Ec2Error
+from eip_contract.state import OverlayIp
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LONG_TIMEOUTS, client
@@ -44,6 +45,11 @@ def tables(cluster: Cluster) -> tuple[str, ...]:
 
 def interface(cluster: Cluster, node: str) -> str:
     return cluster.world.nodes[node].interface_id
+
+
+def get_overlay_ip(address: Address) -> OverlayIp:
+    assert isinstance(address.floating_ip, OverlayIp)
+    return address.floating_ip
 
 
 def tagged_addresses(routes: RouteProvider, cluster: Cluster) -> dict[str, Address]:
@@ -102,7 +108,7 @@ def test_no_route_changes_when_tables_are_untagged_or_tagged_for_another_cluster
     ec2.delete_tags(Resources=[first], Tags=[{"Key": ROUTE_TAG}])
     tag(ec2, second, ROUTE_TAG, "another")
     with pytest.raises(Ec2Error, match=f"is missing .* on {first}, {second}$") as refused:
-        routes.associate(address.allocation_id, interface(cluster, "n2"), "")
+        routes.associate(get_overlay_ip(address), interface(cluster, "n2"), "")
     assert refused.value.is_definite
     assert set(cluster.world.route_targets("eip").values()) == {"n1"}
 
@@ -111,13 +117,13 @@ def test_disassociate_keeps_routes_and_associate_recreates_deleted_routes(
     ec2: Any, cluster: Cluster, routes: RouteProvider
 ) -> None:
     address = tagged_addresses(routes, cluster)[VIP]
-    association = routes.associate(address.allocation_id, interface(cluster, "n2"), "")
+    association = routes.associate(get_overlay_ip(address), interface(cluster, "n2"), "")
     routes.disassociate(association)
     assert set(cluster.world.route_targets("eip").values()) == {"n2"}
     for table in tables(cluster):
         ec2.delete_route(RouteTableId=table, DestinationCidrBlock=f"{VIP}/32")
-    assert routes.locate(address.allocation_id) is None
-    routes.associate(address.allocation_id, interface(cluster, "n1"), "")
+    assert routes.locate(get_overlay_ip(address)) is None
+    routes.associate(get_overlay_ip(address), interface(cluster, "n1"), "")
     assert set(cluster.world.route_targets("eip").values()) == {"n1"}, "a tagged route is recreated"
 
 
@@ -143,7 +149,7 @@ def test_prefix_list_moves_with_one_call_per_table(
     assert found[ranges].tag_errors == "prefix list entry 10.99.0.0/16 is not a single address"
     assert found[singles].tag_errors == ""
     since = time.monotonic()
-    routes.associate(found[singles].allocation_id, interface(cluster, "n2"), "")
+    routes.associate(get_overlay_ip(found[singles]), interface(cluster, "n2"), "")
     (change,) = aws.journal.reroutes(since=since)
     assert (change.destination, change.to_interface) == (singles, interface(cluster, "n2"))
 

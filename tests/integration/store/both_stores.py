@@ -21,7 +21,13 @@ from eip_arbiter.decision.models import (
 )
 from eip_arbiter.ports import Store
 from eip_contract.report import NodeReport
-from eip_contract.state import STATE_SORT_KEY, ClusterStatus, cluster_partition_key, read_status
+from eip_contract.state import (
+    STATE_SORT_KEY,
+    ClusterStatus,
+    ElasticIp,
+    cluster_partition_key,
+    read_status,
+)
 
 from tests.simulation.model.memory_store import MemoryStore
 from tests.support import builders
@@ -119,7 +125,7 @@ def report(cluster_id: str, number: int = 1, **changes: Any) -> NodeReport:
 
 
 def build_unheld_address(resource: str = "eip", index: int = 0) -> Address:
-    return Address(resource, f"eipalloc-{index}", f"203.0.113.{index}", index)
+    return Address(resource, ElasticIp(f"eipalloc-{index}", index), f"203.0.113.{index}")
 
 
 def read(subject: Subject, cluster_id: str) -> ClusterState:
@@ -151,7 +157,7 @@ def build_history_entry(state: ClusterState, **changes: Any) -> HistoryEntry:
         NOW,
         "grant",
         "why",
-        "{}",
+        {},
         "R070",
         HistoryFacts(node="n1"),
     )

@@ -1,70 +1,308 @@
-"""Tests of the formats in which history entries and check results are stored."""
+"""Tests of the format of the table's items.
+
+The samples pin the attribute names. If a sample has to change after a release, raise
+`SCHEMA_VERSION`, and update the sample item in docs/internals/architecture.md.
+"""
 
 from __future__ import annotations
 
-from dataclasses import fields, is_dataclass
+from collections.abc import Iterator, Mapping
+from dataclasses import fields, is_dataclass, replace
+from typing import Any
 
 import pytest
-from eip_arbiter.aws import codec, fleet_store
-from eip_arbiter.decision.models import HistoryEntry, HistoryFacts, RequestOutcome, TagChange
+from eip_arbiter.aws.dynamodb import decode_item
+from eip_arbiter.aws.fleet_store import DynamoDbFleetStore, decode_check_item, encode_check_result
+from eip_arbiter.aws.records import to_map
+from eip_arbiter.aws.state_item import decode_state, encode_state_for_nodes
+from eip_arbiter.decision.models import Phase, RequestOutcome
 from eip_arbiter.health.models import CheckResult
-from eip_contract.report import ResourceState
-from eip_contract.service import ServiceInstance, ServiceStatus
+from eip_contract.report import SCHEMA_VERSION
+from eip_contract.service import ServiceInstance
+from eip_contract.state import ElasticIp, OverlayIp, read_plain_status
 
-from tests.support.builders import N1, holding, snapshot
+from tests.support.cluster_driver import Cluster
+from tests.support.local_reconciler import LocalReconciler
+
+# The samples are not realistic, because every optional attribute has a value.
+
+HISTORY_ENTRY: dict[str, Any] = {
+    "cluster_id": "web",
+    "version": 12,
+    "resource": "eip",
+    "term": 7,
+    "at_ms": 5_000,
+    "kind": "grant",
+    "rule": "R070",
+    "message": "n1 gets 203.0.113.10 (eip): n2 stopped reporting",
+    "evidence": {"i-1": {"node_name": "n1", "members": ["n1"], "ec2_state": None}},
+    "facts": {
+        "node": "n1",
+        "previous_node": "n2",
+        "claimant": "n3",
+        "request_id": "ops-2",
+        "ended_request_id": "ops-1",
+        "request_outcome": "replaced",
+        "by": "alice",
+        "tag_change": "added",
+        "reason": "n2 stopped reporting",
+        "fallback_moved_at_ms": 4_000,
+    },
+}
+STATE_ITEM: dict[str, Any] = {
+    "schema_version": SCHEMA_VERSION,
+    "version": 12,
+    "table_id": "5f3a9c01",
+    "nodes": {
+        "i-1": {
+            "interface_id": "eni-1",
+            "private_ips": ["10.0.0.11", "10.0.0.12"],
+            "primary_private_ip": "10.0.0.10",
+            "missing_private_ips": ["10.0.0.12"],
+            "own_elastic_ips": {"10.0.0.11": "198.51.100.1"},
+            "tag_errors": "tag eip-arbiter:interface is 'eth0'",
+            "source_dest_check_off": True,
+            "has_multiple_interfaces": True,
+            "zone": "eu-central-1a",
+            "registered_incarnation": 3,
+        }
+    },
+    "reports": {
+        "i-1": {
+            "node_name": "n1",
+            "agent_version": "0.5.0",
+            "incarnation": 3,
+            "seq": 41,
+            "received_at_ms": 6_000,
+            "delay_ms": 9_000,
+            "age_ms": 200,
+            "next_report_within_ms": 1_000,
+            "pacemaker_state": "online",
+            "quorate": False,
+            "quorum_mode": "majority",
+            "members": ["n1", "n2"],
+            "suspects": {"n2": 3_000},
+            "fencing": {"n3": "down"},
+            "health_failures": ["disk full"],
+            "public_ips": [],
+            "pending_claims": ["eip"],
+            "externally_managed": ["vip"],
+            "has_fallback": True,
+            "fallback_error": "denied",
+            "request": {"id": "ops-2", "state": "moving", "detail": "n2 is banned"},
+            "resources": {
+                "eip": {
+                    "state": "started",
+                    "for_ms": 0,
+                    "group": "eip",
+                    "could_run": False,
+                    "failed_resource": "nginx",
+                    "is_missing": True,
+                    "is_presumed_stopped": True,
+                    "fallback_moved_at_ms": 4_000,
+                    "service": {
+                        "instances": [{"node": "n1", "state": "stopping", "resource": "nginx"}],
+                        "active_on": ["n1"],
+                        "resources": ["eip", "nginx"],
+                        "interrupted_for_ms": 700,
+                        "is_disabled": True,
+                    },
+                }
+            },
+        }
+    },
+    "challenge_since_ms": {"i-1": 3_000},
+    "ec2_events": {"i-1": {"state": "stopping", "at_ms": 5_500, "incarnation": 3}},
+    "addresses": {
+        "eip": {
+            "ip": "203.0.113.10",
+            "floating_ip": {"allocation_id": "eipalloc-1", "private_ip_index": 0},
+            "holder": "i-1",
+            "term": 7,
+            "phase": "moving",
+            "rule": "R070",
+            "association_id": "eipassoc-1",
+            "interface_id": "eni-2",
+            "is_location_assumed": True,
+            "is_foreign": True,
+            "discovered_at_ms": 1_000,
+            "granted_at_ms": 5_000,
+            "changed_at_ms": 5_000,
+            "deadline_ms": 15_000,
+            "denied_term": 7,
+            "resume_count": 1,
+            "throttled": True,
+            "target_stopped": True,
+            "consecutive_failovers": 2,
+            "false_drift_count": 1,
+            "split_brain_claimant": "i-3",
+            "fallback_moves": {"i-1": 4_000},
+            "ended_requests": ["0123456789abcdef"],
+            "request": {
+                "id": "ops-2",
+                "target": "i-1",
+                "force": True,
+                "issued_at_ms": 4_500,
+                "until_ms": 60_000,
+                "is_failback": True,
+            },
+        },
+        "vip": {
+            "ip": "10.99.0.10",
+            "floating_ip": {
+                "destination": "10.99.0.10/32",
+                "route_table_ids": ["rtb-1", "rtb-2"],
+                "cluster_id": "web",
+            },
+            "phase": "settled",
+        },
+    },
+    "membership": {
+        "members": ["i-1"],
+        "joining": ["i-3"],
+        "unverified": {"i-4": "other"},
+        "removed": ["i-2"],
+    },
+    "tombstones": {"i-2": {"incarnation": 2, "seq": 99, "received_at_ms": 2_000}},
+    "gap_ended_at_ms": {"eip": 3_500},
+    "resumed_at_ms": 2_500,
+    "outbox": {"12": HISTORY_ENTRY},
+}
+CHECK_ITEM: dict[str, Any] = {
+    "result": {
+        "ec2": {
+            "eip": {
+                "at_ms": 7_000,
+                "wrong_location": "on eni-2",
+                "is_untagged": True,
+                "describe_error": "Unavailable",
+                "dry_run_errors": {"i-1": "UnauthorizedOperation"},
+            }
+        },
+        "tag_errors": ["203.0.113.10 has an invalid tag"],
+        "seen_tags": ["203.0.113.10 eip-arbiter:stack"],
+        "lost_tags": ["203.0.113.10 has lost its eip-arbiter:stack tag"],
+        "alerts": {
+            "down": {
+                "since_ms": 5_000,
+                "severity": "critical",
+                "subjects": ["eip"],
+                "is_unconfirmed": True,
+            }
+        },
+        "assignments": {"eip": {"term": 6, "node_name": "n2"}},
+        "unsent_events": [{"detail_type": "Problem Opened", "detail": {"cluster_id": "web"}}],
+        "unsent_emails": [{"detail_type": "Problem Opened", "detail": {"cluster_id": "web"}}],
+    },
+    "dry_runs": {
+        "at_ms": 7_000,
+        "fingerprint": "0123456789abcdef",
+        "errors": {"eip": {"i-1": "UnauthorizedOperation"}},
+        "failing_since_ms": 1_000,
+    },
+    "silence web/tags": 90_000,
+}
 
 
-def test_history_entry_keeps_its_rule_and_every_fact_when_it_is_stored() -> None:
-    facts = HistoryFacts(
-        node="n2",
-        previous_node="n1",
-        claimant="n3",
-        request_id="ops-2",
-        ended_request_id="ops-1",
-        request_outcome=RequestOutcome.REPLACED,
-        by="alice",
-        tag_change=TagChange.ADDED,
-        reason="why",
-        fallback_moved_at_ms=8,
-    )
-    entry = HistoryEntry(
-        "web", 3, "eip", 1, 2, "update", "failover: any: text", "{}", "failover", facts
-    )
-    item = codec.encode_state_for_nodes(snapshot()) | {
-        codec.CHALLENGES: {},
-        codec.INSTANCE_EVENTS: {},
-        codec.OUTBOX: {"3": codec.encode_outbox_entry(entry)},
+def list_fields(value: Any) -> Iterator[tuple[str, bool]]:
+    """Yield the name of each dataclass field in a value, and whether the field is set."""
+    if is_dataclass(value):
+        for field in fields(value):
+            yield f"{type(value).__name__}.{field.name}", field.name in to_map(value)
+            yield from list_fields(getattr(value, field.name))
+    elif isinstance(value, (Mapping, tuple)):
+        for each in value.values() if isinstance(value, Mapping) else value:
+            yield from list_fields(each)
+
+
+def test_sample_items_have_an_attribute_for_every_stored_field() -> None:
+    found = list(list_fields((decode_state("web", STATE_ITEM), decode_check_item(CHECK_ITEM))))
+    unset = {name for name, _ in found} - {name for name, is_set in found if is_set}
+    assert unset == {
+        *("Node.tagged_private_ips", "Node.tag_keys", "Node.attached_interface_ids"),
+        *("Address.tag_errors", "Address.absent_tags", "Address.untagged_routes"),
     }
-    assert codec.decode_state("web", item).outbox == (entry,)
 
 
-def test_report_keeps_every_field_of_a_resource_when_it_is_stored() -> None:
-    instances = (ServiceInstance("n1"), ServiceInstance("n2", "stopping", "nginx"))
-    service = ServiceStatus(instances, ("n1", "n2"), ("eip", "nginx"), 7, True)
-    resource = ResourceState("started", 5, "eip", service, False, "nginx", True, True, 8)
-    node = holding(
-        has_fallback=True,
-        fallback_error="denied",
-        resources={"eip": resource},
-        age_ms=9_000,
-        fencing={"n3": "down"},
+def test_sample_items_are_written_as_they_were_read() -> None:
+    state, check = decode_state("web", STATE_ITEM), decode_check_item(CHECK_ITEM)
+    node = state.nodes["i-1"]
+    item = encode_state_for_nodes(state) | {
+        "challenge_since_ms": {"i-1": node.challenge_since_ms},
+        "ec2_events": {"i-1": to_map(node.ec2_event)},
+        "gap_ended_at_ms": state.gap_ended_at_ms,
+        "resumed_at_ms": state.resumed_at_ms,
+        "outbox": {"12": to_map(state.outbox[0])},
+    }
+    assert item == STATE_ITEM
+    assert encode_check_result(check) == CHECK_ITEM["result"]
+    assert to_map(check.dry_runs) == CHECK_ITEM["dry_runs"]
+    assert check.silences == {"web/tags": 90_000}
+
+
+def test_stored_values_are_read_as_the_types_of_their_fields() -> None:
+    state = decode_state("web", STATE_ITEM)
+    assert state.addresses["eip"].phase is Phase.MOVING
+    assert state.addresses["eip"].floating_ip == ElasticIp("eipalloc-1", 0)
+    assert state.addresses["vip"].floating_ip == OverlayIp(
+        "10.99.0.10/32", ("rtb-1", "rtb-2"), "web"
     )
-    item = codec.encode_state_for_nodes(snapshot(node))
-    item |= {codec.CHALLENGES: {}, codec.INSTANCE_EVENTS: {}}
-    assert codec.decode_state("web", item).nodes[N1].report == node.report
+    assert state.outbox[0].facts.request_outcome is RequestOutcome.REPLACED
+    report = state.nodes["i-1"].report
+    assert report is not None
+    assert report.public_ips == ()
+    service = report.resources["eip"].service
+    assert service is not None
+    assert service.instances == (ServiceInstance("n1", "stopping", "nginx"),)
 
 
-@pytest.mark.parametrize("document", ["{", '{"alerts": [1, 2]}', '{"alerts": {"down": {}}}'])
-def test_damaged_check_result_is_discarded_and_silences_are_kept(document: str) -> None:
-    silences = {"web": 5}
-    assert fleet_store.decode_check_result(document, silences) == CheckResult(silences=silences)
+def test_agent_reads_the_same_values_as_the_arbiter() -> None:
+    state, status = decode_state("web", STATE_ITEM), read_plain_status(STATE_ITEM)
+    pairs = [(status.addresses[name], state.addresses[name]) for name in ("eip", "vip")]
+    for agent, arbiter in [*pairs, (status.nodes["i-1"], state.nodes["i-1"])]:
+        ours, theirs = to_map(agent), to_map(arbiter)
+        for name in theirs.keys() & set(dir(agent)):
+            assert ours.get(name) == theirs[name], name
+    address, node = status.addresses["eip"], status.nodes["i-1"]
+    request = address.request_id, address.request_target, address.request_until_ms
+    assert request == ("ops-2", "i-1", 60_000)
+    assert (address.request_force, address.is_contested) == (True, True)
+    assert (node.name, node.last_report, node.is_late) == ("n1", (3, 41), True)
+    assert (node.reachable_nodes, node.active_resources) == (("n1",), ("eip",))
+    assert (status.version, status.table_id, status.members) == (12, "5f3a9c01", ("i-1",))
+    assert status.tombstones == {"i-2": (2, 99)}
 
 
-def test_every_field_of_a_check_result_has_a_stored_key() -> None:
-    """A field without a key would silently lose its value between two checks."""
-    codecs = [value for value in vars(fleet_store).values() if isinstance(value, codec.Codec)]
-    assert codecs
-    for each in codecs:
-        assert is_dataclass(each._record_type)  # noqa: SLF001
-        unstored = {field.name for field in fields(each._record_type)} - set(each._keys)  # noqa: SLF001
-        assert unstored <= {"silences"}  # Each silence is a separate attribute.
+@pytest.mark.parametrize("result", ["{", {"alerts": [1, 2]}, {"alerts": {"down": {}}}])
+def test_damaged_check_result_is_discarded_and_silences_are_kept(result: Any) -> None:
+    item = {"result": result, "silence web": 5}
+    assert decode_check_item(item) == CheckResult(silences={"web": 5})
+
+
+def test_history_entry_has_the_same_attributes_in_its_own_item(cluster: Cluster) -> None:
+    entry = replace(decode_state("web", STATE_ITEM).outbox[0], cluster_id=cluster.id)
+    cluster.local.arbiter.store.append_history(entry)
+    (item,) = cluster.history()
+    assert decode_item(item) == HISTORY_ENTRY | {
+        "pk": f"cluster#{cluster.id}",
+        "sk": "history#0000000005000#0000000012#eip#7#grant",
+        "cluster_id": cluster.id,
+        "ttl": 5 + 90 * 86_400,
+    }
+    store = DynamoDbFleetStore(cluster.local.dynamodb, cluster.table_name)
+    assert store.read_history(cluster.id, 10) == [entry]
+
+
+def test_other_items_have_these_keys_and_attributes(local_reconciler: LocalReconciler) -> None:
+    cluster = local_reconciler.cluster
+    local_reconciler.run_once(1)
+    store = DynamoDbFleetStore(cluster.local.dynamodb, cluster.table_name)
+    store.save_cluster_ids(store.list_cluster_ids())
+    now_ms = cluster.local.now_ms
+    store.begin_run(now_ms, now_ms + 1)
+    table = cluster.table()
+    store.end_run(now_ms)
+    assert table[f"instance#{cluster.instance('n1')}", "member"]["cluster_id"] == {"S": cluster.id}
+    assert table[f"cluster#{cluster.id}", "check"].keys() == {"pk", "sk", "result", "dry_runs"}
+    assert table["fleet", "clusters"].keys() == {"pk", "sk", "cluster_ids", "page_count"}
+    assert table["fleet", "last-run"].keys() == {"pk", "sk", "started_at_ms", "locked_until_ms"}

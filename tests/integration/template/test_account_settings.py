@@ -1,4 +1,4 @@
-"""Tests that the boundary, the key and the log retention apply to everything that we deploy."""
+"""Tests that the boundary and the key apply to everything that we deploy."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ import re
 from typing import Any
 
 import pytest
-from cfnlint.schema.manager import PROVIDER_SCHEMA_MANAGER  # type: ignore[import-untyped]
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 
 from tests import ROOT
@@ -48,9 +47,7 @@ def resolve(template: Any, expression: Any, parameter: str, overrides: dict[str,
     [
         ("IAM::Role", "PermissionsBoundary", "PermissionsBoundaryArn", (NO_VALUE, BOUNDARY)),
         ("Logs::LogGroup", "KmsKeyId", "KmsKeyArn", (NO_VALUE, KEY)),
-        ("Logs::LogGroup", "RetentionInDays", "LogRetentionDays", ("30", "3653")),
         ("SNS::Topic", "KmsMasterKeyId", "KmsKeyArn", (NO_VALUE, KEY)),
-        ("SQS::Queue", "KmsMasterKeyId", "KmsKeyArn", (NO_VALUE, KEY)),
     ],
 )
 def test_optional_parameter_applies_to_every_resource_of_its_type(
@@ -82,15 +79,8 @@ def test_roles_created_by_python_or_terraform_accept_a_boundary() -> None:
         assert re.search("PermissionsBoundary|permissions_boundary", definition), definition
 
 
-def test_log_retention_allows_the_same_periods_as_cloudwatch(templates: dict[str, Any]) -> None:
-    schema = PROVIDER_SCHEMA_MANAGER.get_resource_schema("eu-central-1", "AWS::Logs::LogGroup")
-    declarations = [t.get("Parameters", {}).get("LogRetentionDays") for t in templates.values()]
-    allowed = {tuple(declaration["AllowedValues"]) for declaration in declarations if declaration}
-    assert allowed == {tuple(schema.schema["properties"]["RetentionInDays"]["enum"])}
-
-
 def test_resources_that_a_failover_needs_do_not_use_the_key(resources: dict[str, Any]) -> None:
-    for name in ("Table", "Bus", "Arbitration", "ArbitrationUrgent", "Api", "NodePolicy"):
+    for name in ("Table", "Bus", "Arbitration", "Api", "NodePolicy"):
         assert "KmsKeyArn" not in json.dumps(resources[name]), name
 
 

@@ -166,8 +166,6 @@ def test_stopped_schedule_fires_arbiter_alarm_although_reports_are_processed(
         ("Arbitration", "Errors"),
         ("Arbitration", "Throttles"),
         ("Arbitration", "AsyncEventsDropped"),
-        ("ArbitrationUrgent", "Errors"),
-        ("ArbitrationUrgent", "Throttles"),
     ],
 )
 def test_each_failure_metric_of_lambda_fires_arbiter_alarm(

@@ -12,16 +12,18 @@ from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 from tests import ROOT
 from tests.support import timing_rule
 from tools.lab.emulator.cloud import AwsEmulator
-from tools.lab.emulator.intrinsics import TemplateError
+from tools.lab.emulator.intrinsics import Resolver, TemplateError
 
-PARAMETERS: dict[str, Any] = yaml_parse((ROOT / "template.yaml").read_text())["Parameters"]
-INVALID_VALUES = {"LogRetentionDays": "2", "ReconcilerMemory": "much"}
+TEMPLATE: dict[str, Any] = yaml_parse((ROOT / "template.yaml").read_text())
+INVALID_VALUES = {"EnableOverlayIps": "yes", "NotifyEmail": "nobody"}
 
 
 def environment(resources: dict[str, Any]) -> dict[str, str]:
     """Return a function's environment variables for the parameters' defaults."""
     variables = resources["Arbitration"]["Properties"]["Environment"]["Variables"]
-    defaults = {name: declaration.get("Default") for name, declaration in PARAMETERS.items()}
+    defaults = {
+        name: declaration.get("Default") for name, declaration in TEMPLATE["Parameters"].items()
+    }
     references = {
         **defaults,
         "AWS::StackName": "the-stack",
@@ -29,10 +31,8 @@ def environment(resources: dict[str, Any]) -> dict[str, str]:
         "Bus": "the-bus",
         "AlertTopic": "arn:aws:sns:eu-central-1:123456789012:notices",
     }
-    return {
-        name: str(references[value["Ref"]] if isinstance(value, dict) else value)
-        for name, value in variables.items()
-    }
+    resolver = Resolver(references.__getitem__, getattr, TEMPLATE["Mappings"], {})
+    return {name: str(resolver.resolve(value)) for name, value in variables.items()}
 
 
 def test_deployed_timeouts_satisfy_timing_rule(resources: dict[str, Any]) -> None:
@@ -60,3 +60,18 @@ def test_error_names_all_invalid_parameters(template_file: Path, tmp_path: Path)
 def test_function_environment_provides_required_settings(resources: dict[str, Any]) -> None:
     settings = read_settings(environment(resources))
     assert (settings.table_name, settings.bus_name) == ("the-table", "the-bus")
+
+
+@pytest.mark.parametrize("role", ["", "arn:aws:iam::444455556666:role/routes"])
+def test_output_tells_the_cli_whether_the_vpc_is_shared(
+    template_file: Path, tmp_path: Path, role: str
+) -> None:
+    edits = {"Settings.RouteTablesRole": role}
+    with AwsEmulator(template_file, work_dir=tmp_path, minute_seconds=0, parameters=edits) as aws:
+        assert aws.outputs.get("RouteTablesRole") == (role or None)
+
+
+def test_stack_deploys_without_function_url(template_file: Path, tmp_path: Path) -> None:
+    edits = {"Settings.EnableFunctionUrl": "false"}
+    with AwsEmulator(template_file, work_dir=tmp_path, minute_seconds=0, parameters=edits) as aws:
+        assert (aws.outputs["FunctionUrl"], aws.functions.url_function_arn) == ("none", None)

@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from fnmatch import fnmatchcase
 from typing import Any
 
-import pytest
 from eip_arbiter.arbitration.notifications import (
     ADDRESS_MOVED,
     HEARTBEAT,
@@ -21,13 +20,7 @@ from eip_contract.report import DETAIL_TYPE
 from tests import ROOT
 
 Statement = dict[str, Any]
-FUNCTION_ROLES = {
-    "ArbitrationRole",
-    "ApiRole",
-    "ReconcilerRole",
-    "DashboardRole",
-    "ReadOnlyApiRole",
-}
+FUNCTION_ROLES = {"ArbiterRole", "ReadOnlyApiRole"}
 GRAPHS = {
     "cloudwatch:GetMetricData",
     "cloudwatch:ListMetrics",
@@ -79,31 +72,24 @@ def actions(policy_statements: list[Statement]) -> set[str]:
 
 def test_template_has_only_expected_policies_and_roles(resources: dict[str, Any]) -> None:
     owners = {logical_id for logical_id, _ in documents(resources)}
-    assert owners == {
-        "ArbitrationRole",
-        "ApiRole",
-        "ReconcilerRole",
-        "DashboardRole",
-        "NodePolicy",
-        "OperatorPolicy",
-        "ReadOnlyApiRole",
-        "ReadOnlyPolicy",
-        "DeadLettersPolicy",
-        "AlertTopicPolicy",
-    }
+    policies = {"NodePolicy", "OperatorPolicy", "ReadOnlyPolicy", "AlertTopicPolicy"}
+    assert owners == FUNCTION_ROLES | policies
     roles = {i for i, r in resources.items() if r["Type"] == "AWS::IAM::Role"}
     assert roles == FUNCTION_ROLES, "SAM must not generate a role"
     for role in roles:
         assert "ManagedPolicyArns" not in resources[role]["Properties"]
 
 
-def test_functions_have_separate_roles_except_for_shared_arbitration_role(
+def test_functions_that_move_ips_share_a_role_so_that_dry_runs_predict_moves(
     resources: dict[str, Any],
 ) -> None:
-    functions = [r for r in resources.values() if r["Type"] == "AWS::Lambda::Function"]
-    roles = [function["Properties"]["Role"]["Fn::GetAtt"][0] for function in functions]
-    # ArbitrationUrgent runs the same code as Arbitration, so it needs the same permissions.
-    assert sorted(roles) == sorted([*FUNCTION_ROLES, "ArbitrationRole"])
+    roles = {
+        name: resource["Properties"]["Role"]["Fn::GetAtt"][0]
+        for name, resource in resources.items()
+        if resource["Type"] == "AWS::Lambda::Function"
+    }
+    movers = dict.fromkeys(("Arbitration", "Reconciler", "Api"), "ArbiterRole")
+    assert roles == movers | {"ReadOnlyApi": "ReadOnlyApiRole"}
 
 
 def test_statements_only_allow_and_use_no_wildcard_actions_or_negation(
@@ -133,15 +119,14 @@ def test_wildcard_resource_is_used_only_for_actions_without_resource_permissions
             for resource in as_list(statement["Resource"]):
                 names = (":dashboard/${CloudWatchDashboard}", ":event-bus/${AWS::StackName}")
                 is_named = str(resource.get("Fn::Sub", "")).endswith(names)
-                is_in_stack = list(resource) in (["Fn::GetAtt"], ["Ref"]) or is_named
+                is_in_stack = (
+                    list(resource) in (["Fn::GetAtt"], ["Ref"], ["Fn::FindInMap"]) or is_named
+                )
                 assert is_in_stack, "the statement must be limited to the stack's resources"
 
 
-@pytest.mark.parametrize("role", ["ArbitrationRole", "ApiRole", "ReconcilerRole"])
-def test_moving_address_requires_tags_on_all_resources(
-    resources: dict[str, Any], role: str
-) -> None:
-    (move_statement,) = [s for s in statements(resources, role) if actions([s]) & MOVE]
+def test_moving_address_requires_tags_on_all_resources(resources: dict[str, Any]) -> None:
+    (move_statement,) = [s for s in statements(resources, "ArbiterRole") if actions([s]) & MOVE]
     assert actions([move_statement]) == MOVE
     assert move_statement["Condition"] == {
         "Null": {"aws:ResourceTag/eip-arbiter:cluster": "false"},
@@ -158,27 +143,12 @@ def test_moving_address_requires_tags_on_all_resources(
 def test_function_roles_allow_exactly_the_required_actions(resources: dict[str, Any]) -> None:
     logs = {"logs:CreateLogStream", "logs:PutLogEvents"}
     logs |= {"kms:Decrypt", "kms:DescribeKey", "kms:GenerateDataKey"}  # Only with KmsKeyArn.
-    table = {"dynamodb:GetItem", "dynamodb:PutItem", "dynamodb:UpdateItem"}
-    routes = READ_ROUTES | CHANGE_ROUTES | {"sts:AssumeRole"}
-    common = logs | table | DESCRIBE | MOVE | routes | {"events:PutEvents"}
-    # An operator's command never registers a node, so the API does not describe instances.
-    api_actions, batch_read = common - {"ec2:DescribeInstances"}, {"dynamodb:BatchGetItem"}
-    assert actions(statements(resources, "ApiRole")) == api_actions | batch_read | {
-        "sns:ListSubscriptionsByTopic",
-        "dynamodb:Query",
-    }
-    emails = {"dynamodb:Query", "sns:Publish"}  # The history provides the reason of a move.
-    assert actions(statements(resources, "ReconcilerRole")) == common | batch_read | emails
-    assert actions(statements(resources, "ArbitrationRole")) == common | {"sqs:SendMessage"}
+    reads = {"dynamodb:BatchGetItem", "dynamodb:GetItem", "dynamodb:Query"}
+    reads.add("sns:ListSubscriptionsByTopic")
+    assert actions(statements(resources, "ReadOnlyApiRole")) == logs | reads
     writes = {"dynamodb:PutItem", "dynamodb:UpdateItem", "events:PutEvents", "sns:Publish"}
-    writes.add("ec2:DisassociateAddress")
-    read_only_actions = actions(statements(resources, "ReadOnlyApiRole"))
-    assert read_only_actions == actions(statements(resources, "ApiRole")) - writes
-    # The dashboard only reads the state.
-    assert actions(statements(resources, "DashboardRole")) == logs | batch_read | {
-        "dynamodb:GetItem",
-        "dynamodb:Query",
-    }
+    ec2 = DESCRIBE | MOVE | READ_ROUTES | CHANGE_ROUTES | {"sts:AssumeRole"}
+    assert actions(statements(resources, "ArbiterRole")) == logs | reads | writes | ec2
 
 
 def test_documented_boundary_allows_every_action_of_the_roles(resources: dict[str, Any]) -> None:
@@ -189,29 +159,10 @@ def test_documented_boundary_allows_every_action_of_the_roles(resources: dict[st
             assert any(fnmatchcase(action, pattern) for pattern in patterns), action
 
 
-def test_reconciler_dry_run_has_same_permissions_as_real_move(resources: dict[str, Any]) -> None:
-    move_statements = [
-        [s for s in statements(resources, role) if actions([s]) & MOVE]
-        for role in ("ArbitrationRole", "ReconcilerRole")
-    ]
-    assert move_statements[0] == move_statements[1] != []
-
-
-MOVE_EVENTS = {ADDRESS_MOVED}
-
-
-@pytest.mark.parametrize(
-    ("role", "detail_types"),
-    [
-        ("ArbitrationRole", MOVE_EVENTS),
-        ("ApiRole", MOVE_EVENTS),
-        ("ReconcilerRole", MOVE_EVENTS | {PROBLEM_OPENED, PROBLEM_RESOLVED, HEARTBEAT}),
-    ],
-)
-def test_functions_publish_only_their_own_events(
-    resources: dict[str, Any], role: str, detail_types: set[str]
-) -> None:
-    (put_events,) = [s for s in statements(resources, role) if s["Action"] == "events:PutEvents"]
+def test_functions_publish_only_their_own_events(resources: dict[str, Any]) -> None:
+    own = statements(resources, "ArbiterRole")
+    (put_events,) = [s for s in own if s["Action"] == "events:PutEvents"]
+    detail_types = {ADDRESS_MOVED, PROBLEM_OPENED, PROBLEM_RESOLVED, HEARTBEAT}
     assert put_events["Resource"]["Fn::Sub"].endswith(":event-bus/${AWS::StackName}")
     required_values = put_events["Condition"]["ForAllValues:StringEquals"]
     assert required_values["events:source"] == SOURCE
@@ -220,9 +171,7 @@ def test_functions_publish_only_their_own_events(
 
 
 def test_reconciler_sends_emails_only_to_alert_topic(resources: dict[str, Any]) -> None:
-    (publish,) = [
-        s for s in statements(resources, "ReconcilerRole") if s["Action"] == "sns:Publish"
-    ]
+    (publish,) = [s for s in statements(resources, "ArbiterRole") if "sns:Publish" in actions([s])]
     assert publish["Resource"] == {"Ref": "AlertTopic"}
 
 
@@ -232,8 +181,8 @@ class TestNodePolicy:
         assert [(s["Action"], s["Resource"]) for s in node_statements] == [
             ("events:PutEvents", {"Fn::GetAtt": ["Bus", "Arn"]}),
             ("dynamodb:GetItem", {"Fn::GetAtt": ["Table", "Arn"]}),
-            ("lambda:InvokeFunctionUrl", {"Fn::GetAtt": ["ArbitrationUrgent", "Arn"]}),
-            ("lambda:InvokeFunction", {"Fn::GetAtt": ["ArbitrationUrgent", "Arn"]}),
+            ("lambda:InvokeFunctionUrl", {"Fn::GetAtt": ["Arbitration", "Arn"]}),
+            ("lambda:InvokeFunction", {"Fn::GetAtt": ["Arbitration", "Arn"]}),
         ]
 
     def test_node_may_invoke_function_only_via_url_and_as_instance(
@@ -252,9 +201,8 @@ class TestNodePolicy:
         keys = {"events:source", "events:detail-type"}
         assert put_events["Condition"].keys() == {"ForAllValues:StringLike", "Null"}
         required_values = put_events["Condition"]["ForAllValues:StringLike"]
-        sources = [f"{SOURCE_PREFIX}${{ec2:SourceInstanceARN}}", f"{SOURCE_PREFIX}*"]
         assert required_values == {
-            "events:source": {"Fn::If": ["VerifiesEventSenders", *sources]},
+            "events:source": f"{SOURCE_PREFIX}${{ec2:SourceInstanceARN}}",
             "events:detail-type": DETAIL_TYPE,
         }
         # ForAllValues is true for a missing key, so the policy must also require each key.
@@ -264,25 +212,13 @@ class TestNodePolicy:
         self, resources: dict[str, Any]
     ) -> None:
         condition = statements(resources, "NodePolicy")[0]["Condition"]
-        allowed = condition["ForAllValues:StringLike"]["events:source"]["Fn::If"][1]
+        allowed = condition["ForAllValues:StringLike"]["events:source"]
         instance = "i-0aaaaaaaaaaaaaaa1"
         arn = f"arn:aws:ec2:eu-central-1:123456789012:instance/{instance}"
         assert re.fullmatch(r"[^$]*\$\{ec2:SourceInstanceARN\}", allowed)
         assert allowed.replace("${ec2:SourceInstanceARN}", arn) == build_event_source(
             "aws", "eu-central-1", "123456789012", instance
         )
-
-
-def test_dead_letter_queue_policy_allows_only_eventbridge_rules_of_this_account(
-    resources: dict[str, Any],
-) -> None:
-    (statement,) = statements(resources, "DeadLettersPolicy")
-    assert statement["Principal"] == {"Service": "events.amazonaws.com"}
-    assert statement["Action"] == "sqs:SendMessage"
-    account_condition = {"aws:SourceAccount": {"Ref": "AWS::AccountId"}}
-    rules = "arn:${AWS::Partition}:events:${AWS::Region}:${AWS::AccountId}:rule/*"
-    rule_condition = {"aws:SourceArn": {"Fn::Sub": rules}}
-    assert statement["Condition"] == {"StringEquals": account_condition, "ArnLike": rule_condition}
 
 
 def test_topic_policy_allows_only_cloudwatch_of_this_account(

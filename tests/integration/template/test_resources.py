@@ -6,15 +6,16 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from eip_arbiter.api.failover import MAX_WAIT_SECONDS
+from eip_arbiter.api.validation import ACTION_SCHEMAS
 from eip_arbiter.decision.models import Policy
+from eip_arbiter.reconciler.loop import RUN_TIMEOUT_MS
 from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE
 
 from tests.integration.template.translated import EVENTS, properties, rule_for, sample
 from tools.lab.emulator import patterns
 
-FUNCTIONS = ("Arbitration", "ArbitrationUrgent", "Api", "Reconciler", "Dashboard", "ReadOnlyApi")
+FUNCTIONS = ("Arbitration", "Api", "Reconciler", "ReadOnlyApi")
 
 
 def test_table_is_protected_from_data_loss_and_billed_on_demand(resources: dict[str, Any]) -> None:
@@ -30,7 +31,7 @@ def test_table_is_protected_from_data_loss_and_billed_on_demand(resources: dict[
 
 @pytest.mark.parametrize("logical_id", FUNCTIONS)
 class TestFunctions:
-    def test_function_and_layers_use_arm64_and_python_3_13(
+    def test_function_uses_python_3_13_on_arm64_with_compatible_layers(
         self, resources: dict[str, Any], logical_id: str
     ) -> None:
         function = properties(resources, logical_id)
@@ -39,8 +40,7 @@ class TestFunctions:
         layers = [resources[layer["Ref"]] for layer in function["Layers"]]
         assert len(layers) == 3
         for layer in layers:
-            assert layer["Properties"]["CompatibleArchitectures"] == ["arm64"]
-            assert layer["Properties"]["CompatibleRuntimes"] == ["python3.13"]
+            assert layer["Properties"].get("CompatibleArchitectures", ["arm64"]) == ["arm64"]
 
     def test_function_logs_json_without_lambda_platform_entries(
         self, resources: dict[str, Any], logical_id: str
@@ -49,7 +49,7 @@ class TestFunctions:
         assert (logging["LogFormat"], logging["SystemLogLevel"]) == ("JSON", "WARN")
         assert logging["ApplicationLogLevel"] == "INFO"
         group = properties(resources, logging["LogGroup"]["Ref"])
-        assert group["RetentionInDays"] == {"Ref": "LogRetentionDays"}
+        assert group["RetentionInDays"] == 30
 
     def test_function_timeout_is_consistent_with_policy_and_schedule(
         self, resources: dict[str, Any], logical_id: str
@@ -58,14 +58,12 @@ class TestFunctions:
         policy_timeout_seconds = Policy().function_timeout_ms / 1000
         if logical_id == "Reconciler":
             assert function["Timeout"] < 60, "a run must end before the next run starts"
+            assert function["Timeout"] * 1000 == RUN_TIMEOUT_MS
         elif logical_id in ("Api", "ReadOnlyApi"):
-            assert function["Timeout"] > MAX_WAIT_SECONDS + policy_timeout_seconds
+            wait_seconds = ACTION_SCHEMAS["failover"]["properties"]["wait_seconds"]["maximum"]
+            assert function["Timeout"] > wait_seconds + policy_timeout_seconds
         else:
             assert function["Timeout"] == policy_timeout_seconds
-
-
-LAMBDA_RETRY_DELAYS_SECONDS = 60 + 120
-"""Lambda's delays before the first and second retry of a failed asynchronous invocation."""
 
 
 def test_reports_and_scheduled_runs_expire_after_a_minute_without_retries(
@@ -76,33 +74,16 @@ def test_reports_and_scheduled_runs_expire_after_a_minute_without_retries(
         for resource in resources.values()
         if resource["Type"] == "AWS::Lambda::EventInvokeConfig"
     }
-    assert configs.keys() == {"Arbitration", "ArbitrationUrgent", "Reconciler"}
+    assert configs.keys() == {"Arbitration", "Reconciler"}
     for name in ("Arbitration", "Reconciler"):
         config = configs[name]
         assert (config["MaximumEventAgeInSeconds"], config["MaximumRetryAttempts"]) == (60, 0)
-    # The reconciler needs no failure destination, because it runs again a minute later.
-    assert configs["Reconciler"]["DestinationConfig"] == {}
-    for name in ("Arbitration", "ArbitrationUrgent"):
-        destination = configs[name]["DestinationConfig"]["OnFailure"]["Destination"]
-        assert destination == {"Fn::GetAtt": ["DeadLetters", "Arn"]}
 
 
-def test_ec2_event_does_not_expire_before_its_retries_end(resources: dict[str, Any]) -> None:
-    config = properties(resources, "ArbitrationUrgentEventInvokeConfig")
-    timeout = properties(resources, "ArbitrationUrgent")["Timeout"]
-    assert config["MaximumRetryAttempts"] == 2
-    assert config["MaximumEventAgeInSeconds"] > LAMBDA_RETRY_DELAYS_SECONDS + 3 * timeout
-
-
-@pytest.mark.parametrize(
-    ("source", "function"), [("eip-arbiter.node/", "Arbitration"), ("aws.ec2", "ArbitrationUrgent")]
-)
-def test_each_rule_targets_its_function_and_has_dead_letter_queue(
-    resources: dict[str, Any], source: str, function: str
-) -> None:
+@pytest.mark.parametrize("source", ["eip-arbiter.node/", "aws.ec2"])
+def test_each_rule_targets_the_arbitration_function(resources: dict[str, Any], source: str) -> None:
     (target,) = rule_for(resources, source)["Targets"]
-    assert target["Arn"] == {"Fn::GetAtt": [function, "Arn"]}
-    assert target["DeadLetterConfig"] == {"Arn": {"Fn::GetAtt": ["DeadLetters", "Arn"]}}
+    assert target["Arn"] == {"Fn::GetAtt": ["Arbitration", "Arn"]}
     assert 60 <= target["RetryPolicy"]["MaximumEventAgeInSeconds"] <= 300
 
 

@@ -1,7 +1,9 @@
-"""Tests that no parameter change makes a stack update replace the table or the bus."""
+"""Tests that a stack update neither mixes versions nor replaces the table or the bus."""
 
 from __future__ import annotations
 
+import ast
+import hashlib
 import json
 import re
 from pathlib import Path
@@ -12,9 +14,10 @@ from cfnlint.schema.manager import (  # type: ignore[import-untyped]
     PROVIDER_SCHEMA_MANAGER,
 )
 
-from tools.lab.emulator.translate import Translation, translate
+from tests import ROOT
+from tools.lab.emulator.translate import Translation
 
-IRREPLACEABLE = ("Table", "Bus", "DeadLetters", "AlertTopic")
+IRREPLACEABLE = ("Table", "Bus", "AlertTopic")
 """The table records each address's holder. Nodes and operators refer to the others by name."""
 
 
@@ -56,20 +59,47 @@ def test_helpers_detect_parameter_references_and_create_only_properties(
     translation: Translation,
 ) -> None:
     names = variable_names(translation)
-    assert depends_on({"Fn::Sub": "x-${LogRetentionDays}"}, names) == {"LogRetentionDays"}
+    assert depends_on({"Fn::Sub": "x-${KmsKeyArn}"}, names) == {"KmsKeyArn"}
     assert depends_on([{"Ref": "NotifyEmail"}], names) == {"NotifyEmail"}
     assert depends_on({"Fn::If": ["HasEmail", "a", "b"]}, names) == {"HasEmail"}
     assert create_only("AWS::DynamoDB::Table") >= {"TableName", "KeySchema"}
 
 
-def test_numeric_parameters_do_not_change_set_of_resources(
-    translation: Translation, resources: dict[str, Any], template_file: Path
+@pytest.mark.parametrize(
+    ("logical_id", "module"),
+    [
+        ("Arbitration", "arbitration"),
+        ("Reconciler", "reconciler"),
+        ("Api", "api"),
+        ("ReadOnlyApi", "read_only_api"),
+    ],
+)
+def test_function_code_is_one_import_of_a_stable_name(
+    translation: Translation, resources: dict[str, Any], logical_id: str, module: str
 ) -> None:
-    for name, declaration in translation.template["Parameters"].items():
-        allowed = declaration["AllowedValues"] if declaration["Type"] == "Number" else []
-        for value in allowed[:1] + allowed[-1:]:
-            other = translate(template_file, {name: str(value)}).template["Resources"]
-            assert other.keys() == resources.keys(), name
+    """During an update, the previous release's handler runs with the new layers.
+
+    Never change the names in this test, because deployed handlers import them.
+    """
+    folder = translation.code[logical_id].path
+    assert folder is not None
+    assert resources[logical_id]["Properties"]["Handler"] == "handler.lambda_handler"
+    assert {path.name for path in folder.iterdir()} - {"__pycache__"} == {"handler.py"}
+    _docstring, *statements = ast.parse((folder / "handler.py").read_text()).body
+    assert [ast.unparse(statement) for statement in statements] == [
+        f"from eip_arbiter.functions.{module} import lambda_handler",
+        "__all__ = ['lambda_handler']",
+    ]
+
+
+def test_powertools_layer_is_deployed_from_a_build_of_the_current_lock_file(
+    template_file: Path,
+) -> None:
+    """layers/powertools/Makefile derives the directory's name in the same way."""
+    lock = (ROOT / "layers/powertools/requirements.txt").read_text()
+    name = f"run-sam-build-first-{hashlib.sha256(lock.encode()).hexdigest()[:8]}"
+    deployed = re.findall(r"ContentUri: \.aws-sam/build/(.+)", template_file.read_text())
+    assert deployed == [name], f"In template.yaml, end the ContentUri of Powertools in {name}"
 
 
 def test_stateful_resources_are_retained_on_deletion_and_replacement(
@@ -109,7 +139,7 @@ def test_explicit_resource_names_include_stack_name(resources: dict[str, Any]) -
         for name, value in resource["Properties"].items()
         if name in create_only_names(resource["Type"])
     }
-    assert {"Bus", "CloudWatchDashboard", "ArbitrationLogs"} <= {
+    assert {"Bus", "CloudWatchDashboard", "Logs"} <= {
         logical_id for logical_id, _ in explicit_names
     }
     for (logical_id, name), value in explicit_names.items():

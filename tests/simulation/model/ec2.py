@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 
 from eip_arbiter.decision.models import Address, Node
 from eip_arbiter.ports import Association
+from eip_contract.state import AddressId
 
 MANUAL_CHANGE_TERM = -2
 """The term that marks a change by an operator or by another resource agent."""
@@ -28,7 +29,7 @@ class AssociationChange:
     """One change of an association or a route. `term` is positive if a grant caused it."""
 
     at: float
-    allocation_id: str
+    address_id: AddressId
     before: Association | None
     after: Association | None
     term: int
@@ -48,7 +49,7 @@ class ModelEc2:
     """Elastic IPs, instances, and what each interface's metadata shows."""
 
     instances: dict[str, Instance] = field(default_factory=dict)
-    addresses: dict[str, tuple[str, Address]] = field(default_factory=dict)
+    addresses: dict[AddressId, tuple[str, Address]] = field(default_factory=dict)
     refused: Counter[str] = field(default_factory=Counter)
     untagged: set[str] = field(default_factory=set)
     """Instances and allocations whose cluster tag was removed or has not been added yet."""
@@ -63,25 +64,25 @@ class ModelEc2:
     """For some instances in `untagged`, the cluster that they are tagged for instead."""
 
     on_change: Callable[[AssociationChange], None] = lambda _ip_change: None
-    _associations: dict[str, Association | None] = field(default_factory=dict)
+    _associations: dict[AddressId, Association | None] = field(default_factory=dict)
     _metadata_updates: dict[str, list[tuple[float, tuple[str, ...]]]] = field(default_factory=dict)
-    _stale_associations: dict[str, list[tuple[float, Association | None]]] = field(
+    _stale_associations: dict[AddressId, list[tuple[float, Association | None]]] = field(
         default_factory=dict
     )
-    """By allocation ID, the earlier associations and until when EC2 still reports each one."""
+    """By `Address.id`, the earlier associations and until when EC2 still reports each one."""
 
     _count: int = 0
 
-    def locate(self, allocation_id: str) -> Association | None:
+    def locate(self, address_id: AddressId) -> Association | None:
         """Return the actual association of an IP."""
-        return self._associations.get(allocation_id)
+        return self._associations.get(address_id)
 
-    def describe(self, now: float, allocation_id: str) -> Association | None:
+    def describe(self, now: float, address_id: AddressId) -> Association | None:
         """Return the association that EC2 reports, which may be several seconds old."""
-        stale = self._stale_associations.get(allocation_id, [])
+        stale = self._stale_associations.get(address_id, [])
         while stale and stale[0][0] <= now:
             stale.pop(0)
-        return stale[0][1] if stale else self._associations.get(allocation_id)
+        return stale[0][1] if stale else self._associations.get(address_id)
 
     def describe_state(self, now: float, instance_id: str) -> str:
         """Return the state that EC2 reports for an instance. A crashed instance is running."""
@@ -90,7 +91,7 @@ class ModelEc2:
     def associate(
         self,
         now: float,
-        allocation_id: str,
+        address_id: AddressId,
         interface: str,
         ip: str,
         *,
@@ -103,44 +104,44 @@ class ModelEc2:
         for other, association in self._associations.items():
             # EC2 keeps one Elastic IP for each private address.
             if (
-                other != allocation_id
+                other != address_id
                 and association
                 and (association.interface_id, association.private_ip) == (interface, ip)
             ):
                 self._apply(now, other, None, term=term, requested_at=requested_at, lag=lag)
         after = Association(f"eipassoc-{self._count:017x}", interface, ip)
-        self._apply(now, allocation_id, after, term=term, requested_at=requested_at, lag=lag)
+        self._apply(now, address_id, after, term=term, requested_at=requested_at, lag=lag)
         return after.association_id
 
     def disassociate(
         self, now: float, association_id: str, *, term: int, requested_at: float, lag: float
     ) -> None:
         """Remove an association, if it exists."""
-        for allocation_id, association in self._associations.items():
+        for address_id, association in self._associations.items():
             if association and association.association_id == association_id:
-                self._apply(now, allocation_id, None, term=term, requested_at=requested_at, lag=lag)
+                self._apply(now, address_id, None, term=term, requested_at=requested_at, lag=lag)
                 return
 
-    def set_overlay_target(self, allocation_id: str, target: Association | None) -> None:
+    def set_overlay_target(self, address_id: AddressId, target: Association | None) -> None:
         """Record the common target of an overlay IP's routes, which is None while they differ."""
-        self._associations[allocation_id] = target
+        self._associations[address_id] = target
 
     def _apply(
         self,
         now: float,
-        allocation_id: str,
+        address_id: AddressId,
         after: Association | None,
         *,
         term: int,
         requested_at: float,
         lag: float,
     ) -> None:
-        before = self._associations.get(allocation_id)
-        self._associations[allocation_id] = after
-        stale = self._stale_associations.setdefault(allocation_id, [])
+        before = self._associations.get(address_id)
+        self._associations[address_id] = after
+        stale = self._stale_associations.setdefault(address_id, [])
         visible_at = now + min(lag * DESCRIBE_LAG_FACTOR, MAX_DESCRIBE_LAG_SECONDS)
         stale.append((max([visible_at, *(at for at, _ in stale[-1:])]), before))
-        self.on_change(AssociationChange(now, allocation_id, before, after, term, requested_at))
+        self.on_change(AssociationChange(now, address_id, before, after, term, requested_at))
         for association in (before, after):
             if association:
                 updates = self._metadata_updates.setdefault(association.interface_id, [])
@@ -150,10 +151,10 @@ class ModelEc2:
     def _list_public_ips(self, interface: str) -> tuple[str, ...]:
         return tuple(
             address.ip
-            for allocation_id, (_, address) in self.addresses.items()
-            if (association := self._associations.get(allocation_id))
+            for address_id, (_, address) in self.addresses.items()
+            if (association := self._associations.get(address_id))
             and association.interface_id == interface
-            and address.private_ip_index is not None
+            and not address.is_overlay_ip
         )
 
     def get_metadata_ips(self, now: float, interface: str) -> tuple[str, ...]:
@@ -167,10 +168,10 @@ class ModelEc2:
     def list_tagged_addresses(self, cluster_id: str) -> tuple[Address, ...]:
         """Return the Elastic IPs that are tagged for a cluster, with their actual associations."""
         found = []
-        for allocation_id, (owner, address) in self.addresses.items():
-            is_elastic = address.private_ip_index is not None
-            if owner == cluster_id and is_elastic and allocation_id not in self.untagged:
-                association = self._associations.get(allocation_id)
+        for address_id, (owner, address) in self.addresses.items():
+            is_elastic = not address.is_overlay_ip
+            if owner == cluster_id and is_elastic and address_id not in self.untagged:
+                association = self._associations.get(address_id)
                 found.append(
                     replace(
                         address,

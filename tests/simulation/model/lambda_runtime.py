@@ -12,6 +12,7 @@ from eip_arbiter.decision.models import Address, ClusterState
 from eip_arbiter.ports import StoreError
 from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE
+from eip_contract.state import AddressId
 from greenlet import getcurrent
 
 from tests.simulation.model.clock import EPOCH_SECONDS
@@ -48,10 +49,10 @@ class Invocation:
     snapshot: ClusterState | None = None
     snapshot_at: float = 0.0
 
-    def address(self, allocation_id: str) -> Address | None:
+    def address(self, address_id: AddressId) -> Address | None:
         """Return an address as this invocation last read or wrote it."""
         addresses = self.snapshot.addresses.values() if self.snapshot else ()
-        return next((a for a in addresses if a.allocation_id == allocation_id), None)
+        return next((a for a in addresses if a.id == address_id), None)
 
 
 def get_invocation() -> Invocation | None:

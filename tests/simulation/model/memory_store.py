@@ -8,11 +8,10 @@ from __future__ import annotations
 
 import contextlib
 import itertools
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator
 from dataclasses import replace
-from typing import Any
 
-from eip_arbiter.aws.codec import encode_state_for_nodes
+from eip_arbiter.aws.state_item import encode_state_for_nodes
 from eip_arbiter.decision.liveness import MAX_REPORT_GAP_MS, is_resuming, record_gap
 from eip_arbiter.decision.models import (
     Address,
@@ -28,7 +27,7 @@ from eip_arbiter.decision.models import (
 )
 from eip_arbiter.ports import Committed, Conflict, StaleReport, Unregistered
 from eip_contract.report import NodeReport
-from eip_contract.state import ClusterStatus, read_plain_status, to_attribute
+from eip_contract.state import ClusterStatus, read_plain_status
 
 
 class MemoryStore:
@@ -197,8 +196,8 @@ class MemoryStore:
             stored,
             phase=address.phase,
             changed_at_ms=address.changed_at_ms,
-            association_id=address.association_id or None,
-            interface_id=address.interface_id or None,
+            association_id=address.association_id,
+            interface_id=address.interface_id,
             false_drift_count=address.false_drift_count,
             throttled=address.throttled,
         )
@@ -305,21 +304,4 @@ def _is_own_write(
 
 def to_status(snapshot: ClusterState) -> ClusterStatus:
     """Convert a snapshot to the status that a node reads, using the shipped encoder and reader."""
-    plain = encode_state_for_nodes(snapshot)
-    return replace(read_plain_status(plain), item=_EncodedItem(plain))
-
-
-class _EncodedItem(Mapping[str, Any]):
-    """An item in DynamoDB's JSON. It is encoded on access, which only a restarted agent needs."""
-
-    def __init__(self, plain: Mapping[str, Any]) -> None:
-        self._plain = plain
-
-    def __getitem__(self, key: str) -> Any:
-        return to_attribute(self._plain[key])
-
-    def __iter__(self) -> Iterator[str]:
-        return iter(self._plain)
-
-    def __len__(self) -> int:
-        return len(self._plain)
+    return read_plain_status(encode_state_for_nodes(snapshot))

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from eip_arbiter.arbitration.notifications import Notification
 from eip_arbiter.aws.ec2 import Ec2, Providers
 from eip_arbiter.decision.models import (
-    ELASTIC_IP,
     Address,
     ClusterState,
     HistoryEntry,
@@ -20,7 +20,7 @@ from eip_arbiter.decision.models import (
     ReportVersion,
 )
 from eip_arbiter.health.checker import ClusterRecord
-from eip_arbiter.health.models import CheckResult
+from eip_arbiter.health.models import CheckResult, DryRuns
 from eip_arbiter.ports import (
     ALREADY_ASSOCIATED,
     Association,
@@ -32,6 +32,7 @@ from eip_arbiter.ports import (
     TagScan,
 )
 from eip_contract.report import NodeReport
+from eip_contract.state import ElasticIp
 
 from tests.simulation.model.lambda_runtime import Invocation, ServiceError, SimulatedClient
 from tests.simulation.model.memory_store import MemoryStore
@@ -102,7 +103,12 @@ class ObservedStore(MemoryStore):
             self.run_until_ms = 0
 
     def save_check(self, cluster_id: str, result: CheckResult) -> None:
-        self.checks[cluster_id] = result
+        stored = self.checks.get(cluster_id, CheckResult())
+        self.checks[cluster_id] = replace(result, dry_runs=stored.dry_runs)
+
+    def save_dry_runs(self, cluster_id: str, dry_runs: DryRuns) -> None:
+        stored = self.checks.get(cluster_id, CheckResult())
+        self.checks[cluster_id] = replace(stored, dry_runs=dry_runs)
 
 
 class DynamoDbPort(SimulatedClient):
@@ -172,7 +178,7 @@ class Ec2Port(SimulatedClient):
 
     def associate(
         self,
-        allocation_id: str,
+        elastic_ip: ElasticIp,
         interface_id: str,
         private_ip: str,
         _instance_id: str = "",
@@ -182,17 +188,17 @@ class Ec2Port(SimulatedClient):
     ) -> str:
         """Associate an IP. The call may take effect without a response, or long after a timeout."""
         region, invocation, requested_at = self._region, self.invocation(), self._loop.now
-        region.observer.on_associate_call(invocation, allocation_id)
-        address = invocation.address(allocation_id)
+        region.observer.on_associate_call(invocation, elastic_ip.id)
+        address = invocation.address(elastic_ip.id)
         self._begin_ec2_call(CHANGE_SECONDS)
         if region.ec2.refused[interface_id] > 0:
             raise Ec2Error("InvalidNetworkInterfaceID.NotFound", "refused", FailureKind.DENIED)
 
         def apply() -> str:
-            if not allow_reassociation and region.ec2.locate(allocation_id):
+            if not allow_reassociation and region.ec2.locate(elastic_ip.id):
                 raise Ec2Error(ALREADY_ASSOCIATED, "already associated", FailureKind.REJECTED)
             return region.ec2.associate(
-                *(self._loop.now, allocation_id, interface_id, private_ip),
+                *(self._loop.now, elastic_ip.id, interface_id, private_ip),
                 term=address.term if address else 0,
                 requested_at=requested_at,
                 lag=region.draw_metadata_lag(),
@@ -227,14 +233,14 @@ class Ec2Port(SimulatedClient):
         self.wait(invocation, EC2_CLIENT_SECONDS)
         raise Ec2Error("ReadTimeoutError", "no response")
 
-    def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
+    def locate(self, elastic_ip: ElasticIp, after_ms: int = 0) -> Association | None:
         """Return an IP's association, which may be stale."""
-        self._region.observer.on_ec2_call("locate", allocation_id)
+        self._region.observer.on_ec2_call("locate", elastic_ip.id)
         self.wait(self.invocation(), after_ms / 1000)
         self._begin_ec2_call(DESCRIBE_SECONDS)
-        return self._region.ec2.describe(self._loop.now, allocation_id)
+        return self._region.ec2.describe(self._loop.now, elastic_ip.id)
 
-    def dry_run(self, _allocation_id: str, interface_id: str, *_target: str) -> str | None:
+    def dry_run(self, _elastic_ip: ElasticIp, interface_id: str, *_target: str) -> str | None:
         """Return the error code with which EC2 would refuse the move, or None."""
         self._begin_ec2_call(DESCRIBE_SECONDS)
         is_refused = self._region.ec2.refused[interface_id] > 0
@@ -285,7 +291,7 @@ class Ec2Port(SimulatedClient):
         for owner in sorted({owner for owner, _ in ec2.addresses.values()}):
             addresses = ec2.list_tagged_addresses(owner)
             if addresses and cluster_id in (None, owner):
-                ids = (address.allocation_id for address in addresses)
+                ids = (address.id for address in addresses)
                 associations = {each: ec2.describe(self._loop.now, each) for each in ids}
                 found[owner] = TaggedAddresses(addresses, associations)
         return found
@@ -293,7 +299,7 @@ class Ec2Port(SimulatedClient):
     @property
     def providers(self) -> Providers:
         """The reconciler's provider of each kind of floating IP."""
-        return Providers({ELASTIC_IP: self, **self._region.reconciler_providers})
+        return Providers({ElasticIp.kind: self, **self._region.reconciler_providers})
 
     def scan_tags(self) -> TagScan:
         """Return the tagged IPs of all providers, merged by the shipped code."""

@@ -13,15 +13,14 @@ from eip_arbiter.api.queries import format_summary
 from eip_arbiter.api.requests import Dependencies
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.arbitration.handler import ArbitrationHandler
-from eip_arbiter.aws.codec import encode_state_response
-from eip_arbiter.aws.routes import ROUTE_KIND
+from eip_arbiter.aws.state_item import encode_state_response
 from eip_arbiter.config import read_settings
-from eip_arbiter.decision.models import ELASTIC_IP, ClusterState
+from eip_arbiter.decision.models import ClusterState
 from eip_arbiter.health.models import CheckResult
 from eip_arbiter.ports import Ec2Error
 from eip_arbiter.reconciler.loop import Reconciler
 from eip_contract.report import NodeReport
-from eip_contract.state import ClusterStatus
+from eip_contract.state import ClusterStatus, ElasticIp, OverlayIp
 
 from tests.simulation.model import lambda_runtime
 from tests.simulation.model.clock import EPOCH_SECONDS, Loop
@@ -106,14 +105,16 @@ class Region:
         self.mover_providers: dict[str, Any] = {}
         self.reconciler_providers: dict[str, Any] = {}
         if has_overlay_ips:
-            self.mover_providers[ROUTE_KIND] = create_mover_provider(self, self.routes)
-            self.reconciler_providers[ROUTE_KIND] = create_reconciler_provider(self, self.routes)
+            self.mover_providers[OverlayIp.kind] = create_mover_provider(self, self.routes)
+            self.reconciler_providers[OverlayIp.kind] = create_reconciler_provider(
+                self, self.routes
+            )
         self._last_read: tuple[float, ClusterState | None] = (-math.inf, None)
         table: Any = DynamoDbPort(self)
         ec2 = Ec2Port(self)
         arbiter = Arbiter(
             store=table,
-            providers={ELASTIC_IP: ec2, **self.mover_providers},
+            providers={ElasticIp.kind: ec2, **self.mover_providers},
             inventory=ec2,
             telemetry=FakeTelemetry(log),
             policy=read_settings(_ENVIRONMENT).policy,

@@ -16,6 +16,7 @@ from botocore.exceptions import ClientError, ReadTimeoutError
 from eip_arbiter.aws.clients import EC2_CONFIG, EC2_RECONCILER_CONFIG, EC2_ROUTE_READ_CONFIG
 from eip_arbiter.aws.routes import RouteProvider
 from eip_arbiter.ports import Association
+from eip_contract.state import OverlayIp
 
 from tests.simulation.model import clock
 from tests.simulation.model.lambda_runtime import SimulatedClient
@@ -68,7 +69,11 @@ class RouteClient(SimulatedClient):
         destination = parameters["DestinationCidrBlock"]
         snapshot = self.invocation().snapshot
         addresses = snapshot.addresses.values() if snapshot else ()
-        terms = [a.term for a in addresses if f":{destination}=" in a.allocation_id]
+        terms = [
+            a.term
+            for a in addresses
+            if isinstance(a.floating_ip, OverlayIp) and a.floating_ip.destination == destination
+        ]
         term = (*terms, 0)[0]
 
         def execute() -> dict[str, Any]:
@@ -177,7 +182,7 @@ class ObservedRoutes(RouteProvider):
 
     def associate(
         self,
-        allocation_id: str,
+        overlay: OverlayIp,
         interface_id: str,
         private_ip: str,
         _instance_id: str = "",
@@ -185,18 +190,18 @@ class ObservedRoutes(RouteProvider):
         allow_reassociation: bool = True,
         trust_describe: bool = False,
     ) -> str:
-        self._region.observer.on_associate_call(self._simulated_client.invocation(), allocation_id)
+        self._region.observer.on_associate_call(self._simulated_client.invocation(), overlay.id)
         return super().associate(
-            allocation_id,
+            overlay,
             interface_id,
             private_ip,
             allow_reassociation=allow_reassociation,
             trust_describe=trust_describe,
         )
 
-    def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
-        self._region.observer.on_ec2_call("locate", allocation_id)
-        return super().locate(allocation_id, after_ms)
+    def locate(self, overlay: OverlayIp, after_ms: int = 0) -> Association | None:
+        self._region.observer.on_ec2_call("locate", overlay.id)
+        return super().locate(overlay, after_ms)
 
 
 def create_mover_provider(region: Region, tables: RouteTables) -> ObservedRoutes:

@@ -12,9 +12,10 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import Any
 
-from eip_arbiter.aws.routes import ROUTE_TAG_PREFIX, TAG_ROUTES, RouteSet
+from eip_arbiter.aws.routes import ROUTE_TAG_PREFIX, TAG_ROUTES
 from eip_arbiter.decision.models import Address
 from eip_arbiter.ports import Association
+from eip_contract.state import OverlayIp
 
 from tests.simulation.model.ec2 import (
     DESCRIBE_LAG_FACTOR,
@@ -51,7 +52,7 @@ class RouteTables:
     def __init__(self, ec2: ModelEc2) -> None:
         self._ec2 = ec2
         self._tables: dict[str, Table] = {}
-        self._allocation_ids: dict[tuple[str, str], str] = {}
+        self._overlay_ips: dict[tuple[str, str], OverlayIp] = {}
         """The overlay IP that each route belongs to, by table and destination."""
 
         self.forbidden: Counter[str] = Counter()
@@ -61,27 +62,27 @@ class RouteTables:
         self, cluster_id: str, address: Address, *, vpc_id: str, interface_id: str
     ) -> None:
         """Tag the route tables of an overlay IP and create its routes, as an operator does."""
-        allocation_id = address.allocation_id
-        self._ec2.addresses[allocation_id] = (cluster_id, address)
-        route_set = RouteSet.parse(allocation_id)
-        for table_id in route_set.tables:
+        overlay_ip = address.floating_ip
+        assert isinstance(overlay_ip, OverlayIp)
+        self._ec2.addresses[address.id] = (cluster_id, address)
+        for table_id in overlay_ip.route_table_ids:
             gateway = f"igw-{vpc_id.removeprefix('vpc-')}"
             self._tables.setdefault(table_id, Table(table_id, vpc_id, {DEFAULT_ROUTE: gateway}))
-            self._allocation_ids[table_id, route_set.destination] = allocation_id
-        self.set_all_routes_manually(0.0, allocation_id, interface_id, lag=0.0)
+            self._overlay_ips[table_id, overlay_ip.destination] = overlay_ip
+        self.set_all_routes_manually(0.0, overlay_ip, interface_id, lag=0.0)
 
     def set_all_routes_manually(
-        self, now: float, allocation_id: str, interface_id: str, *, lag: float
+        self, now: float, overlay_ip: OverlayIp, interface_id: str, *, lag: float
     ) -> None:
         """Change all routes of an IP, bypassing the arbiter. An empty target deletes them."""
-        for table_id in RouteSet.parse(allocation_id).tables:
-            self.set_route_manually(now, table_id, allocation_id, interface_id, lag=lag)
+        for table_id in overlay_ip.route_table_ids:
+            self.set_route_manually(now, table_id, overlay_ip, interface_id, lag=lag)
 
     def set_route_manually(
-        self, now: float, table_id: str, allocation_id: str, interface_id: str, *, lag: float
+        self, now: float, table_id: str, overlay_ip: OverlayIp, interface_id: str, *, lag: float
     ) -> None:
         """Change one route of an IP, bypassing the arbiter. An empty target deletes it."""
-        destination = RouteSet.parse(allocation_id).destination
+        destination = overlay_ip.destination
         self.change(
             now,
             table_id,
@@ -112,19 +113,19 @@ class RouteTables:
         table.routes[destination] = target
         if not target:
             del table.routes[destination]
-        allocation_id = self._allocation_ids[table_id, destination]
-        before, after = (_to_association(table_id, each) for each in (previous, target))
-        self._ec2.set_overlay_target(allocation_id, self._find_common_target(allocation_id))
-        change = AssociationChange(now, allocation_id, before, after, term, requested_at)
+        overlay_ip = self._overlay_ips[table_id, destination]
+        before, after = (_to_association(each) for each in (previous, target))
+        self._ec2.set_overlay_target(overlay_ip.id, self._find_common_target(overlay_ip))
+        change = AssociationChange(now, overlay_ip.id, before, after, term, requested_at)
         self._ec2.on_change(change)
 
-    def _find_common_target(self, allocation_id: str) -> Association | None:
+    def _find_common_target(self, overlay_ip: OverlayIp) -> Association | None:
         """Return the common target of an IP's routes, or None if they differ."""
-        route_set = RouteSet.parse(allocation_id)
         targets = {
-            self._tables[name].routes.get(route_set.destination, "") for name in route_set.tables
+            self._tables[name].routes.get(overlay_ip.destination, "")
+            for name in overlay_ip.route_table_ids
         }
-        return _to_association(allocation_id, targets.pop()) if len(targets) == 1 else None
+        return _to_association(targets.pop()) if len(targets) == 1 else None
 
     def target(self, table_id: str, destination: str) -> str | None:
         """Return a route's actual target: "" if the route is missing, None if the table is."""
@@ -146,10 +147,10 @@ class RouteTables:
 
     def _describe_tags(self, table_id: str) -> list[dict[str, str]]:
         tags = {TAG_ROUTES: "yes"}
-        for (route_table_id, destination), allocation_id in self._allocation_ids.items():
-            if route_table_id != table_id or allocation_id in self._ec2.untagged:
+        for (route_table_id, destination), overlay_ip in self._overlay_ips.items():
+            if route_table_id != table_id or overlay_ip.id in self._ec2.untagged:
                 continue
-            cluster_id, address = self._ec2.addresses[allocation_id]
+            cluster_id, address = self._ec2.addresses[overlay_ip.id]
             tags[f"{ROUTE_TAG_PREFIX}{destination}"] = f"{cluster_id} resource={address.resource}"
         return [{"Key": key, "Value": value} for key, value in tags.items()]
 
@@ -168,5 +169,5 @@ def _describe_routes(table: Table, now: float) -> list[dict[str, str]]:
     ]
 
 
-def _to_association(name: str, interface_id: str) -> Association | None:
-    return Association(f"{name}@{interface_id}", interface_id, "") if interface_id else None
+def _to_association(interface_id: str) -> Association | None:
+    return Association(interface_id, interface_id, "") if interface_id else None

@@ -16,7 +16,7 @@ import subprocess
 import sys
 import threading
 import time
-from dataclasses import dataclass, field, replace
+from dataclasses import asdict, dataclass, field, replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -33,7 +33,7 @@ from eip_contract.report import (
     ResourceState,
     parse_report,
 )
-from eip_contract.state import to_attribute
+from eip_contract.state import ElasticIp, FloatingIp, to_attribute
 
 from tools.lab.simulated.node import LAUNCHER, NodeStatus, SimulatedNode
 
@@ -43,8 +43,9 @@ if TYPE_CHECKING:
 ROOT = Path(__file__).parents[3]
 ME, PEER = "i-0aaaaaaaaaaaaaaa1", "i-0bbbbbbbbbbbbbbb2"
 PUBLIC_IP = "203.0.113.7"
+ELASTIC_IP = ElasticIp("eipalloc-0123456789abcdef0", 0)
 KEYS = Credentials("AKIDEXAMPLE", "wJalrXUtnFEMI/K7MDENG", "token+/=")
-SOURCE_DIRS = "layers/contract/src", "node_agent/src"
+SOURCE_DIRS = "layers/contract/python", "node_agent/src"
 MAX_SIGNATURE_SKEW_SECONDS = 300
 STANDBY = NodeStatus(
     "online",
@@ -83,8 +84,7 @@ class FakeRegion:
     """The status and body that IMDS returns for paths with a given suffix. None hangs."""
     stored_report_number: tuple[int, int] | None = None
     """The incarnation and sequence number of this node's newest report. Older ones are dropped."""
-    private_ip_index: int = 0
-    """`NO_PRIVATE_IP` for an overlay IP."""
+    floating_ip: FloatingIp = ELASTIC_IP
 
     clock_offset_seconds: float = 0.0
     token: str = "token"
@@ -100,24 +100,31 @@ class FakeRegion:
 
     def build_item(self) -> dict[str, Any]:
         """Return the cluster's status as a DynamoDB item."""
-        view = {"m": ["n1", "n2"], "k": {}}
-        records = {PEER: {"i": 1, "s": self.peer_seq, "n": "n2", **view}}
+        view = {"members": ["n1", "n2"], "resources": {}}
+        records = {PEER: {"incarnation": 1, "seq": self.peer_seq, "node_name": "n2", **view}}
         if self.stored_report_number and not self.untagged:
             incarnation, seq = self.stored_report_number
-            records[ME] = {"i": incarnation, "s": seq, "n": "n1", **view}
+            records[ME] = {"incarnation": incarnation, "seq": seq, "node_name": "n1", **view}
         address = {
-            "al": "eipalloc-0123456789abcdef0",
-            "h": self.holder,
-            "t": self.term,
-            "p": self.phase,
-            "pub": PUBLIC_IP,
-            "i": self.private_ip_index,
-            "o": self.failover_request,
+            "floating_ip": asdict(self.floating_ip),
+            "holder": self.holder,
+            "term": self.term,
+            "phase": self.phase,
+            "ip": PUBLIC_IP,
+            "request": self.failover_request,
         }
         places = {ME: ("eni-0aaaaaaaaaaaaaaa1", "10.0.0.10"), PEER: ("eni-0b", "10.0.1.10")}
-        members = {i: {"e": eni, "ip": [ip], "ta": True} for i, (eni, ip) in places.items()}
-        item = {"sc": self.schema_version, "v": 1, "m": members, "r": records}
-        item["a"] = {self.resource: address}
+        nodes = {
+            instance_id: {"interface_id": eni, "private_ips": [ip], "source_dest_check_off": True}
+            for instance_id, (eni, ip) in places.items()
+        }
+        item = {
+            "schema_version": self.schema_version,
+            "version": 1,
+            "nodes": nodes,
+            "reports": records,
+            "addresses": {self.resource: address},
+        }
         return {name: to_attribute(value) for name, value in item.items()}
 
     def receive_event(self, entry: Mapping[str, Any]) -> None:

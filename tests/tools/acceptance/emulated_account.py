@@ -208,7 +208,10 @@ class EmulatedAccount:
         world = StackWorld(self.aws, self.folder / "metadata", CLUSTER, instances, LAYOUT)
         ports = {node: _find_free_port() for node in instances}
         self._internet.ports = {instances[node]: port for node, port in ports.items()}
-        cluster = build_simulated_cluster(self.folder, self.aws, world, ports, cluster_id=CLUSTER)
+        # The example cluster has no fallback by default if it has an overlay IP.
+        cluster = build_simulated_cluster(
+            self.folder, self.aws, world, ports, cluster_id=CLUSTER, has_fallback=False
+        )
         nodes = {instance: node for node, instance in instances.items()}
         ssm = self.ssm = FakeSsm(cluster, nodes, self.aws.scheduler)
         block_aws = make_aws_blocker(self.aws)

@@ -2,10 +2,8 @@ AWSTemplateFormatVersion: "2010-09-09"
 Description: The parts of the arbiter's stack that matter to the cleanup, without any functions
 Parameters:
   EnableOverlayIps: {Type: String, Default: "false"}
-  EnableFunctionUrl: {Type: String, Default: "true"}
   PermissionsBoundaryArn: {Type: String, Default: ""}
   KmsKeyArn: {Type: String, Default: ""}
-  VerifyEventSenders: {Type: String, Default: "true"}
 Resources:
   Table:
     Type: AWS::DynamoDB::Table

@@ -14,7 +14,6 @@ from tests.tools.acceptance.stubs import Json
 from tools.acceptance.checks import CHECKS
 from tools.acceptance.on_node.commands import POWER_LOSS
 from tools.acceptance.run import OVERLAY_IP
-from tools.lab.deployment import ARBITRATION_FUNCTIONS
 
 pytestmark = pytest.mark.nightly
 
@@ -64,7 +63,7 @@ def assert_times_match_the_emulator(values: Json) -> None:
 
 def assert_three_failovers_happened(account: EmulatedAccount) -> None:
     journal = account.aws.journal
-    moves = [m for m in journal.moves() if m.principal in ARBITRATION_FUNCTIONS and m.to_instance]
+    moves = [m for m in journal.moves() if m.principal == "Arbitration" and m.to_instance]
     assert len(moves) >= 4, "the first start and three failovers"
     assert account.ssm
     scripts = account.ssm.scripts["n1"] + account.ssm.scripts["n2"]

@@ -91,7 +91,9 @@ def test_forgery_checks_pass_only_if_access_is_denied(account: EmulatedAccount, 
     assert [result.status for result in results] == ["passed"] * 3
 
 
-@pytest.mark.parametrize(("group", "status"), [("-reconciler", "unexpected"), ("-other", "passed")])
+@pytest.mark.parametrize(
+    ("group", "status"), [("/eip-acceptance", "unexpected"), ("/other", "passed")]
+)
 def test_arbiter_events_check_fails_if_a_function_logged_a_denial(
     run: Run, group: str, status: str
 ) -> None:
@@ -154,7 +156,7 @@ def test_metrics_check_repeats_the_dashboards_queries_until_moves_appear(run: Ru
 def test_log_check_requires_a_decision_with_a_timestamp(account: EmulatedAccount, run: Run) -> None:
     def check_logs(*entries: Json) -> str:
         def handle(_operation: str, request: Json) -> Json:
-            assert request["logGroupName"] == "/aws/lambda/eip-acceptance-arbitration"
+            assert request["logGroupName"] == "/aws/lambda/eip-acceptance"
             if "nextToken" not in request:
                 return {"events": [], "nextToken": "second page"}
             return {"events": [{"message": json.dumps(entry)} for entry in entries]}

@@ -84,23 +84,18 @@ def test_run_continues_after_errors_and_reports_what_to_do(account: EmulatedAcco
     def find_failure(parameters: dict[str, str]) -> str:
         if "FirstZone" in parameters:
             return "FirstNode: no capacity" if parameters["FirstZone"] else "Zones: timed out"
-        if "EnableOverlayIps" in parameters and "VerifyEventSenders" not in parameters:
-            return "Bus: invalid policy"
-        has_url = "EnableOverlayIps" in parameters and "EnableFunctionUrl" not in parameters
-        return "ArbitrationUrl: not available" if has_url else ""
+        return ""
 
     account.stack_failure = find_failure
     crash = Step("Crash", Mock(side_effect=KeyError("Addresses")), ["associate"])
     steps = [crash, *select_steps("dry_run", "failover")]
     assert account.run_test(FakeBuilder(MINIMAL_ARBITER), steps=steps) == 1
     statuses, messages = account.read_results("status"), account.read_results("message")
-    assert (statuses["arbiter_stack"], statuses["cluster_stack"]) == ("unexpected", "error")
+    assert (statuses["arbiter_stack"], statuses["cluster_stack"]) == ("passed", "error")
     assert (statuses["associate"], messages["associate"]) == ("error", "KeyError: 'Addresses'")
     assert (statuses["failover"], messages["failover"]) == ("skipped", "requires `cluster_stack`")
     assert statuses["dry_run"] == "passed", "measured in the fallback network"
     problems = (account.folder / "acceptance.md").read_text().partition("## All checks")[0]
-    assert "deploy with EnableFunctionUrl=false" in problems
-    assert "only with VerifyEventSenders=false EnableFunctionUrl=false" in problems
     assert "FirstNode: no capacity" in problems
     assert account.is_empty()
 

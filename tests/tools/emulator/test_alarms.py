@@ -190,7 +190,7 @@ def test_sum_of_metrics_is_missing_only_if_all_inputs_are_missing() -> None:
 def test_aws_metrics_are_recorded_and_api_returns_alarm_state(aws: AwsEmulator) -> None:
     failed = aws.stack.resources["Failed"]
     arn = failed.attributes["Arn"]
-    aws._send_to_queue(arn, "{}", {})  # noqa: SLF001 - as EventBridge and Lambda do
+    aws._send_to_queue(arn, "{}")  # noqa: SLF001 - as EventBridge does
     sent = Metric.of("AWS/SQS", "NumberOfMessagesSent", QueueName=failed.attributes["QueueName"])
     worker = aws.functions.get("Worker").spec.name
     aws.invoke("Worker", {})

@@ -1,9 +1,10 @@
-"""Tests of event delivery from PutEvents to targets and dead-letter queues."""
+"""Tests of event delivery from PutEvents to targets."""
 
 from __future__ import annotations
 
 import dataclasses
 import json
+import time
 import uuid
 from typing import TYPE_CHECKING, Any
 
@@ -11,6 +12,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from tests.tools.emulator.helpers import eventually
+from tools.lab.emulator.metrics import Metric
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -40,15 +42,15 @@ def query_items(aws: AwsEmulator, source: str) -> list[dict[str, Any]]:
     return result
 
 
-def receive_dead_letter(aws: AwsEmulator) -> dict[str, Any] | None:
-    sqs = aws.client("sqs")
-    url = aws.outputs["FailedUrl"]
-    messages = sqs.receive_message(QueueUrl=url, MessageAttributeNames=["All"]).get("Messages", [])
-    for message in messages:
-        sqs.delete_message(QueueUrl=url, ReceiptHandle=message["ReceiptHandle"])
-        result: dict[str, Any] = message
-        return result
-    return None
+def sum_metric(aws: AwsEmulator, namespace: str, name: str, **dimensions: str) -> float:
+    end = time.time() + 3600
+    (total,) = aws.metrics.values(Metric.of(namespace, name, **dimensions), "Sum", [(0, end)], end)
+    return total or 0
+
+
+def count_dropped_events(aws: AwsEmulator) -> float:
+    name = aws.functions.get("Listener").spec.name
+    return sum_metric(aws, "AWS/Lambda", "AsyncEventsDropped", FunctionName=name)
 
 
 @pytest.fixture
@@ -134,16 +136,12 @@ def test_request_over_256_kilobytes_is_rejected(aws: AwsEmulator, source: str) -
         put_event(aws, source, {"text": "x" * 256 * 1024})
 
 
-def test_failed_invocation_is_retried_then_sent_to_failure_destination(
+def test_failed_invocation_is_retried_and_then_dropped(
     aws: AwsEmulator, source: str, invocations: list[Invocation]
 ) -> None:
+    before = count_dropped_events(aws)
     put_event(aws, source, {"do": "raise"})
-    message = eventually(lambda: receive_dead_letter(aws))
-    record = json.loads(message["Body"])
-    assert record["requestContext"]["condition"] == "RetriesExhausted"
-    assert record["requestContext"]["approximateInvokeCount"] == 2
-    assert record["requestPayload"]["source"] == source
-    assert record["responsePayload"]["errorType"] == "ValueError"
+    eventually(lambda: count_dropped_events(aws) > before)
     assert [i.error and i.error["errorType"] for i in invocations] == ["ValueError", "ValueError"]
 
 
@@ -151,20 +149,21 @@ def test_expired_event_is_not_retried(
     aws: AwsEmulator, source: str, invocations: list[Invocation], set_policy: Any
 ) -> None:
     set_policy(max_event_age_seconds=0.01, max_retry_attempts=2)
+    before = count_dropped_events(aws)
     put_event(aws, source, {"do": "raise"})
-    record = json.loads(eventually(lambda: receive_dead_letter(aws))["Body"])
-    assert record["requestContext"]["condition"] == "EventAgeExceeded"
-    assert len(eventually(lambda: invocations)) == 1
+    eventually(lambda: count_dropped_events(aws) > before)
+    assert len(invocations) == 1
 
 
-def test_event_goes_to_dead_letter_queue_if_rule_lacks_permission(
+def test_delivery_fails_if_rule_lacks_permission(
     aws: AwsEmulator, source: str, invocations: list[Invocation], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(aws.functions.get("Listener"), "permissions", [])
+    bus, rule = aws.stack.resources["ListenerReports"].ref.split("|")
     put_event(aws, source, {"n": 1})
-    message = eventually(lambda: receive_dead_letter(aws))
-    assert json.loads(message["Body"])["source"] == source
-    assert message["MessageAttributes"]["ERROR_CODE"]["StringValue"] == "NO_PERMISSIONS"
+    eventually(
+        lambda: sum_metric(aws, "AWS/Events", "FailedInvocations", EventBusName=bus, RuleName=rule)
+    )
     assert not invocations
 
 
@@ -231,11 +230,9 @@ def subscriber_url(aws: AwsEmulator, source: str) -> Iterator[str]:
     arn = sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["QueueArn"])["Attributes"]
     sns.subscribe(TopicArn=topic, Protocol="sqs", Endpoint=arn["QueueArn"])
     events.put_rule(Name=name, EventPattern=json.dumps({"source": [source]}))
-    failed_arn = sqs.get_queue_attributes(
-        QueueUrl=aws.outputs["FailedUrl"], AttributeNames=["QueueArn"]
-    )["Attributes"]["QueueArn"]
-    target = {"Id": "1", "Arn": topic, "DeadLetterConfig": {"Arn": failed_arn}}
-    events.put_targets(Rule=name, Targets=[target | {"InputTransformer": TRANSFORMER}])
+    events.put_targets(
+        Rule=name, Targets=[{"Id": "1", "Arn": topic, "InputTransformer": TRANSFORMER}]
+    )
     yield url
     events.remove_targets(Rule=name, Ids=["1"])
 
@@ -254,9 +251,8 @@ def test_transformer_does_not_escape_values_so_delivery_fails(
     aws: AwsEmulator, source: str, subscriber_url: str, text: str
 ) -> None:
     put_event(aws, source, {"a": text, "b": {"c": 1}}, EventBusName="default")
-    message = eventually(lambda: receive_dead_letter(aws))
-    assert message["MessageAttributes"]["ERROR_CODE"]["StringValue"] == "INVALID_JSON"
-    assert json.loads(message["Body"])["detail"]["a"] == text
+    rule = subscriber_url.rpartition("/")[2]  # The rule has the queue's name.
+    eventually(lambda: sum_metric(aws, "AWS/Events", "FailedInvocations", RuleName=rule))
     assert not aws.client("sqs").receive_message(QueueUrl=subscriber_url).get("Messages")
 
 

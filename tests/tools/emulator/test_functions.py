@@ -113,15 +113,6 @@ def test_invocations_beyond_environment_limit_wait(aws: AwsEmulator) -> None:
     assert len({r.result["pid"] for r in results}) <= MAX_ENVIRONMENTS
 
 
-def test_invocation_beyond_reserved_concurrency_is_throttled(
-    aws: AwsEmulator, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    limited = _copy_worker(aws, reserved_concurrency=0)
-    monkeypatch.setitem(aws.functions.by_name, "limited", limited)
-    with pytest.raises(ClientError, match="TooManyRequestsException"):
-        aws.client("lambda").invoke(FunctionName="limited")
-
-
 def test_killed_idle_environment_is_replaced(aws: AwsEmulator) -> None:
     pid = aws.invoke("Worker", {}).result["pid"]
     os.kill(pid, signal.SIGKILL)

@@ -21,9 +21,7 @@ if TYPE_CHECKING:
 
 def deploy(aws: AwsEmulator, path: Path) -> Stack:
     """Deploy a second stack to the same account, with a separate set of functions."""
-    functions = Functions(
-        aws.scheduler, lambda _arn, _body, _attributes: None, (0.0,), lambda *_args, **_kwargs: None
-    )
+    functions = Functions(aws.scheduler, (0.0,), lambda *_args, **_kwargs: None)
     context = dataclasses.replace(aws.context, name=path.parent.name, functions=functions)
     stack = Stack(translate(path), context)
     stack.deploy()
@@ -50,7 +48,7 @@ def test_table_has_ttl_from_template(aws: AwsEmulator) -> None:
 
 def test_function_gets_source_layer_but_not_vendor_layer(aws: AwsEmulator, example: Path) -> None:
     spec = aws.functions.get("Worker").spec
-    assert spec.layers == (example.parent / "layers" / "shared",)
+    assert spec.layers == (example.parent / "layers/shared/python",)
     assert spec.environment["TABLE"] == aws.outputs["TableName"]
 
 

@@ -31,7 +31,7 @@ from eip_agent.snapshot import SavedState, Snapshot, Task
 from eip_agent.tasks import Agent, Store
 from eip_contract.report import NodeReport, ResourceState, parse_report
 from eip_contract.service import ServiceInstance
-from eip_contract.state import SETTLED, AddressStatus, ClusterStatus, NodeStatus
+from eip_contract.state import SETTLED, AddressStatus, ClusterStatus, ElasticIp, NodeStatus
 
 from tests import ROOT
 
@@ -95,7 +95,8 @@ class Node:
             services=dict.fromkeys(self.settings.resources, Service(("eip", "app"), "eip")),
             is_fragile=False,
         )
-        address = AddressStatus("eip", IP, N1 if active == "n1" else N2, 1, SETTLED, None, None, 0)
+        elastic_ip, holder = ElasticIp("eipalloc-1", 0), N1 if active == "n1" else N2
+        address = AddressStatus("eip", IP, elastic_ip, holder, 1, SETTLED, None, None, 0)
         nodes = {
             instance_id: NodeStatus(interface_id=interface_id, private_ips=("10.0.0.1",))
             for instance_id, interface_id in INTERFACES.items()

@@ -9,10 +9,11 @@ from typing import Any
 import pytest
 from eip_arbiter.arbitration.private_ips import choose_private_ips
 from eip_arbiter.decision.models import Address, Node
+from eip_contract.state import ElasticIp
 
-NEW = Address("eip", "eipalloc-1", "203.0.113.1", 1)
+NEW = Address("eip", ElasticIp("eipalloc-1", 1), "203.0.113.1")
 ACTIVE = replace(NEW, holder="i-1", rule="R050")
-SECOND = Address("api", "eipalloc-2", "203.0.113.2", 2, holder="i-2", rule="R050")
+SECOND = Address("api", ElasticIp("eipalloc-2", 2), "203.0.113.2", holder="i-2", rule="R050")
 
 
 def make_node(private_ips: str, **fields: Any) -> Node:
@@ -26,7 +27,7 @@ def test_two_elastic_ips_keep_their_private_ips_through_any_two_changes() -> Non
         for assigned in changes:
             node = choose_private_ips(make_node(f"p{assigned}"), node, [ACTIVE, SECOND])
             expected = [ip if ip in assigned else "" for ip in "bd"]
-            assert [node.private_ip(1), node.private_ip(2)] == expected
+            assert [node.assigned_private_ip(1), node.assigned_private_ip(2)] == expected
 
 
 @pytest.mark.parametrize(
@@ -48,7 +49,7 @@ def test_choice_follows_the_order_of_precedence(
 ) -> None:
     node = make_node("pab", own_elastic_ips={actual: address.ip}, tagged_private_ips={"eip": tag})
     chosen = choose_private_ips(node, make_node(stored) if stored else None, [address])
-    assert chosen.private_ip(1) == expected
+    assert chosen.assigned_private_ip(1) == expected
     assert choose_private_ips(node, chosen, [address]) == chosen
 
 
@@ -62,5 +63,5 @@ def test_tag_cannot_take_the_private_ip_of_another_elastic_ip(holder: str) -> No
 
 def test_choice_survives_while_the_interface_is_detached() -> None:
     detached = choose_private_ips(Node("i-1", "eni-0", tuple("qx")), make_node("pba"), [ACTIVE])
-    assert detached.interface_problem(1)
+    assert detached.interface_problem(NEW.floating_ip)
     assert choose_private_ips(make_node("pab"), detached, [ACTIVE]).private_ips == tuple("pba")

@@ -8,6 +8,7 @@ import pytest
 from eip_arbiter.arbitration.discovery import SyncPlan, plan_sync
 from eip_arbiter.decision.models import Address, ClusterState, Node
 from eip_contract.report import ReportRejected
+from eip_contract.state import ElasticIp, OverlayIp
 
 from tests.support import builders
 
@@ -23,7 +24,7 @@ def entry(resource: str, allocation: int, index: int = 0, **changes: object) -> 
 
 def tag(resource: str, allocation: int, index: int = 0) -> Address:
     """Return an address as it is discovered from its EC2 tags."""
-    return Address(resource, f"eipalloc-{allocation}", f"203.0.113.{allocation}", index)
+    return Address(resource, ElasticIp(f"eipalloc-{allocation}", index), f"203.0.113.{allocation}")
 
 
 def state(*addresses: Address, node: Node = N1) -> ClusterState:
@@ -102,7 +103,8 @@ def test_new_address_cannot_take_a_registered_value_of_a_mismatched_address(
 
 
 def overlay(resource: str, tables: str, destination: str = "10.99.0.10") -> Address:
-    return Address(resource, f"{tables}:{destination}/32=web", destination, None, kind="route")
+    overlay_ip = OverlayIp(f"{destination}/32", tuple(tables.split(",")), "web")
+    return Address(resource, overlay_ip, destination)
 
 
 GRANTED_OVERLAY = replace(overlay("vip", "rtb-1,rtb-2"), holder=N1.instance_id, term=3, rule="R040")
@@ -115,7 +117,7 @@ def test_overlay_ip_keeps_its_grant_and_follows_its_route_tables(
 ) -> None:
     tagged = overlay(resource, tables)
     plan = plan_sync(state(GRANTED_OVERLAY), (tagged,))
-    assert plan.addresses == {"vip": replace(GRANTED_OVERLAY, allocation_id=tagged.allocation_id)}
+    assert plan.addresses == {"vip": replace(GRANTED_OVERLAY, floating_ip=tagged.floating_ip)}
     assert (list_change_kinds(plan), len(plan.tag_errors)) == (["route_tables_changed"], errors)
 
 

@@ -93,7 +93,7 @@ class FailingFleet(FakeFleet):
 
 
 OPTIONS = "--stack eip-arbiter --region eu-central-1"
-ENTRIES = [HistoryEntry("web", 1, "*", 0, NOW - n, "note", f"<{n}>", "") for n in range(128)]
+ENTRIES = [HistoryEntry("web", 1, "*", 0, NOW - n, "note", f"<{n}>", {}) for n in range(128)]
 LONG_HISTORY = build_fleet(build_cluster("web"), lines={"web": ENTRIES})
 PAGES = {
     "older history": page(LONG_HISTORY, f"web/{ENTRIES[10].position}"),
@@ -269,7 +269,7 @@ ANY_TEXT = st.text(st.characters(exclude_categories=["Cs", "Cc"]), min_size=1, m
 @given(ANY_TEXT)
 def test_text_from_node_or_operator_is_never_rendered_as_markup(untrusted_text: str) -> None:
     def tags(value: str) -> list[str]:
-        entry = HistoryEntry("web", 1, "eip", 7, NOW - 5_000, "update", value, "", value)
+        entry = HistoryEntry("web", 1, "eip", 7, NOW - 5_000, "update", value, {}, value)
         nodes = (
             active_node(health_failures=(value,)),
             standby_node(health_failures=(value,)),

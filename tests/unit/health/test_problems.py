@@ -14,6 +14,7 @@ from eip_arbiter.health.problems import TABLE
 from eip_arbiter.text import quote_untrusted
 from eip_contract.report import ResourceState
 from eip_contract.service import ServiceInstance, ServiceStatus
+from eip_contract.state import ElasticIp
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -192,7 +193,8 @@ SERVED = {
     ),
     "standby node without the private IP": (
         assess(
-            replace(n1(), private_ips=("10.0.0.1", "10.0.0.50")), n2(), at={"private_ip_index": 1},
+            replace(n1(), private_ips=("10.0.0.1", "10.0.0.50")), n2(),
+            at={"floating_ip": ElasticIp("eipalloc-1", 1)},
         ),
         NO_STANDBY, "no", "has no private address number 1",
     ),

@@ -11,6 +11,7 @@ from eip_arbiter.health.checker import ClusterHealth, HealthChecker
 from eip_arbiter.health.models import CheckResult
 from eip_arbiter.reconciler.alerts import update_alerts
 from eip_contract.service import CRASHING, INTERRUPTED_STATES, ServiceInstance, ServiceStatus
+from eip_contract.state import OverlayIp
 
 from tests.support.builders import N1, N2, NOW, POLICY, PUBLIC_IP, address, snapshot
 from tests.unit.health.test_problems import DISABLED, LOST_N1, assess, n1, n2
@@ -107,7 +108,8 @@ def test_unfinished_move_is_a_confirmed_outage_unless_the_previous_node_might_se
 
 
 def test_unfinished_check_of_an_overlay_ip_is_no_confirmed_outage() -> None:
-    check = {"phase": Phase.MOVING, "private_ip_index": None, "interface_id": n1().interface_id}
+    overlay_ip = OverlayIp("10.99.0.10/32", ("rtb-1",), "web")
+    check = {"phase": Phase.MOVING, "floating_ip": overlay_ip, "interface_id": n1().interface_id}
     assert assess(at=check).is_unconfirmed
 
 

@@ -46,7 +46,7 @@ class DryRunFakeEc2(FakeEc2):
 
     is_throttled = False
 
-    def dry_run(self, *_arguments: str) -> None:
+    def dry_run(self, *_arguments: object) -> None:
         if self.is_throttled:
             raise Ec2Error("RequestLimitExceeded", "slow down", FailureKind.THROTTLED)
 
@@ -154,9 +154,7 @@ SCENARIOS = {
     "throttled": Scenario(SWITCHOVER, ExitCode.REFUSED, "or use --force", is_throttled=True),
     "forced": Scenario(f"{SWITCHOVER} --force --dry-run", ExitCode.OK, "Forced", standby=BANNED),
     "already active": Scenario("switchover web --to n1 --yes", ExitCode.REFUSED),
-    "unknown cluster": Scenario(
-        "status www", ExitCode.REFUSED, "Unknown cluster 'www'. Known clusters: web"
-    ),
+    "unknown cluster": Scenario("status www", ExitCode.REFUSED, "Known clusters: web"),
     "status": Scenario("status web", ExitCode.PROBLEMS, "sudo pcs status", standby=BANNED),
     "doctor": Scenario("doctor web", ExitCode.PROBLEMS, "See docs/runbook.md#", standby=UNKNOWN),
     "list": Scenario("list", ExitCode.OK),

@@ -12,9 +12,10 @@ from itertools import product
 from typing import Any
 
 from eip_arbiter.arbitration.arbiter import Arbiter
-from eip_arbiter.decision.models import ELASTIC_IP, Address, ClusterState, Node, Phase, Policy
+from eip_arbiter.decision.models import Address, ClusterState, Node, Phase, Policy
 from eip_arbiter.ports import Association
 from eip_contract.report import NodeReport, PacemakerStatus, ResourceState, Suspect
+from eip_contract.state import ElasticIp
 
 from tests.simulation.model.memory_store import MemoryStore
 from tests.support.fake_notifier import NullNotifier
@@ -123,7 +124,7 @@ class _Region:
 
     def associate(
         self,
-        _allocation: str,
+        _elastic_ip: ElasticIp,
         interface: str,
         *_place: str,
         allow_reassociation: bool = True,
@@ -136,7 +137,7 @@ class _Region:
     def disassociate(self, _association: str) -> None:
         self.interface_id = None
 
-    def locate(self, _allocation: str, _after_ms: int = 0) -> Association | None:
+    def locate(self, _elastic_ip: ElasticIp, _after_ms: int = 0) -> Association | None:
         return (
             Association("eipassoc-1", self.interface_id, "10.0.0.1") if self.interface_id else None
         )
@@ -145,7 +146,7 @@ class _Region:
         return "web", Node(instance, f"eni-{instance[-1]}", (f"10.0.0.{instance[-1]}",))
 
     def describe_addresses(self, _cluster: str) -> tuple[Address, ...]:
-        return (Address("eip", "eipalloc-1", "203.0.113.1"),)
+        return (Address("eip", ElasticIp("eipalloc-1", 0), "203.0.113.1"),)
 
     def __getattr__(self, _name: str) -> Any:
         return lambda *_, **__: None
@@ -159,7 +160,7 @@ class PatternRunner:
         self._seq, self._region = 0, region
         self._arbiter = Arbiter(
             store=self.store,
-            providers={ELASTIC_IP: region},
+            providers={ElasticIp.kind: region},
             inventory=region,
             telemetry=region,
             policy=Policy(ec2_call_ms=7_000),

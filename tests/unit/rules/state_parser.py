@@ -23,6 +23,7 @@ from eip_contract.report import (
     ResourceState,
 )
 from eip_contract.service import ServiceInstance, ServiceStatus
+from eip_contract.state import ElasticIp
 
 from tests.support.builders import NOW, instance_id
 from tests.unit.rules.yaml_reader import ScenarioError, Section, parse_duration_ms
@@ -159,11 +160,11 @@ def parse_address(
     claimant = section.take_str("claimant", "")
     instance = None if holder == "none" else instances.get(holder, holder)
     found_on = instances.get(section.take_str("found_on", holder), instance)
+    index = section.take_int("private_ip_index", number - 1)
     address = Address(
         resource=resource,
-        allocation_id=f"eipalloc-{number:017x}",
+        floating_ip=ElasticIp(f"eipalloc-{number:017x}", index),
         ip=f"203.0.113.{9 + number}",
-        private_ip_index=section.take_int("private_ip_index", number - 1),
         holder=instance,
         term=section.take_int("term", 7),
         phase=Phase(section.take_str("phase", "settled")),

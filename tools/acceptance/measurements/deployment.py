@@ -16,18 +16,12 @@ from tools.acceptance.measurements import alerts, capacity
 from tools.acceptance.on_node import commands
 from tools.acceptance.run import Run
 
-_OPTIONAL_FEATURES = {
-    "EnableFunctionUrl": re.compile(r"ArbitrationUrl|Lambda::Url|FunctionUrl"),
-    "VerifyEventSenders": re.compile(r"\bBus: (?!Resource creation cancelled)"),
-}
-"""For each parameter that turns a feature off, the deployment errors that the feature can cause."""
 _BOOT_STATUS = re.compile(r"^status: (\w+)", re.MULTILINE)
 
 
 def deploy_arbiter(run: Run) -> list[Result]:
-    """Deploy the arbiter. If AWS rejects an optional feature, deploy again without it."""
+    """Deploy the arbiter."""
     s3, stack = run.client("s3"), run.names.arbiter_stack
-    result = Result("arbiter_stack", "deployed", "passed")
     if run.stacks.find(stack) is None:
         run.log("Building and uploading the arbiter")
         packaging.create_bucket(s3, run.names)
@@ -37,22 +31,9 @@ def deploy_arbiter(run: Run) -> list[Result]:
             "PermissionsBoundaryArn": run.account.permissions_boundary,
             "KmsKeyArn": run.account.kms_key,
         }
-        disabled: dict[str, str] = {}
-        while True:
-            try:
-                run.stacks.create(stack, template, parameters | disabled)
-                break
-            except (AcceptanceError, ClientError) as error:
-                causes = {k: "false" for k, v in _OPTIONAL_FEATURES.items() if v.search(str(error))}
-                if causes.keys() <= disabled.keys():
-                    raise
-                run.stacks.delete(stack)
-                disabled |= causes
-                settings = " ".join(f"{name}=false" for name in disabled)
-                message = f"deployed only with {settings}: {error}"
-                result = Result("arbiter_stack", message, "unexpected")
+        run.stacks.create(stack, template, parameters)
     alerts.ensure_queue(run)  # Subscribe before the arbiter sends its first notification.
-    return [result]
+    return [Result("arbiter_stack", "deployed", "passed")]
 
 
 def deploy_cluster(run: Run) -> list[Result]:

@@ -46,10 +46,9 @@ def check_arbiter_events(run: Run) -> list[Result]:
         raise PrerequisiteError("logs")  # If the log search is broken, no match proves nothing.
     resources = run.stacks.get_resources(run.names.arbiter_stack)
     paginator = run.client("logs").get_paginator("filter_log_events")
-    for group in ("ArbitrationLogs", "ReconcilerLogs", "ApiLogs"):
-        pages = paginator.paginate(logGroupName=resources[group], filterPattern=_DENIED_EVENT)
-        for event in pages.search("events"):
-            return [Result("arbiter_events", json.loads(event["message"])["error"], "unexpected")]
+    pages = paginator.paginate(logGroupName=resources["Logs"], filterPattern=_DENIED_EVENT)
+    for event in pages.search("events"):
+        return [Result("arbiter_events", json.loads(event["message"])["error"], "unexpected")]
     return [Result("arbiter_events", "no function logged a denied event", "passed")]
 
 

@@ -23,7 +23,7 @@ def check_dashboard(run: Run) -> list[Result]:
         "width": 900,
         "height": 600,
     }
-    html = run.invoke("Dashboard", {"cluster": CLUSTER, "widgetContext": context})
+    html = run.invoke("ReadOnlyApi", {"cluster": CLUSTER, "widgetContext": context})
     result = evaluation.evaluate_dashboard(html, list(run.get_instances()))
     if result.status != "passed":
         run.require("doctor")  # The dashboard is not at fault if the nodes never reported.
@@ -100,7 +100,7 @@ def _find_search_expressions(body: Any) -> dict[str, str]:
 
 def check_logs(run: Run) -> list[Result]:
     """Search the log for a decision, using the same fields as the dashboard's query."""
-    group = run.stacks.get_resources(run.names.arbiter_stack)["ArbitrationLogs"]
+    group = run.stacks.get_resources(run.names.arbiter_stack)["Logs"]
     client = run.client("logs")
     deadline = time.monotonic() + (run.timing.metric_timeout if run.has_measured("doctor") else 0)
     while True:

@@ -16,7 +16,7 @@ from tools.acceptance.checks import Result
 from tools.acceptance.errors import AcceptanceError
 from tools.acceptance.evaluation import evaluate_policy
 from tools.acceptance.measurements import addresses
-from tools.acceptance.run import ADDRESS_POLICY, CLUSTER_TAG, STANDALONE_TAG, UNAUTHORIZED, Run
+from tools.acceptance.run import ARBITER_POLICY, CLUSTER_TAG, STANDALONE_TAG, UNAUTHORIZED, Run
 
 _ALLOWED = "allowed"
 
@@ -85,8 +85,10 @@ def check_tag_conditions(run: Run) -> list[Result]:
 def _assume_test_role(run: Run) -> Any:
     """Create the test role and return an EC2 client for it. The cleanup deletes the role."""
     iam, sts, names = run.client("iam"), run.client("sts"), run.names
-    arbiter_role = run.stacks.get_resources(names.arbiter_stack)["ArbitrationRole"]
-    policy = iam.get_role_policy(RoleName=arbiter_role, PolicyName=ADDRESS_POLICY)["PolicyDocument"]
+    arbiter_role = run.stacks.get_resources(names.arbiter_stack)["ArbiterRole"]
+    policy = iam.get_role_policy(RoleName=arbiter_role, PolicyName=ARBITER_POLICY)["PolicyDocument"]
+    # The test role needs only the statements about EC2.
+    policy["Statement"] = [s for s in policy["Statement"] if "ec2:" in str(s["Action"])]
     partition = sts.get_caller_identity()["Arn"].split(":")[1]
     # Trusting the account leaves the decision to its IAM policies, which allow administrators.
     principal = {"AWS": f"arn:{partition}:iam::{names.account}:root"}
@@ -99,7 +101,7 @@ def _assume_test_role(run: Run) -> Any:
         **({"PermissionsBoundary": boundary} if boundary else {}),
     )["Role"]["Arn"]
     iam.put_role_policy(
-        RoleName=names.role, PolicyName=ADDRESS_POLICY, PolicyDocument=json.dumps(policy)
+        RoleName=names.role, PolicyName=ARBITER_POLICY, PolicyDocument=json.dumps(policy)
     )
 
     def fetch_credentials() -> Any:

@@ -14,7 +14,6 @@ from dataclasses import dataclass
 from tools.lab.cluster.protocol import ClusterError
 from tools.lab.demo.results import Result
 from tools.lab.deployment import (
-    ARBITRATION_FUNCTIONS,
     CLUSTER_ID,
     Deployment,
     fail_over,
@@ -105,7 +104,7 @@ class Demo:
             self.deployment.running_on() == [self.world.holder()]
             and self._has_grant_for_each_move(0.0)
             # The AWS calls of a slow node registration must not count toward the next scenario.
-            and not any(self.aws.functions.get(name).is_busy for name in ARBITRATION_FUNCTIONS)
+            and not self.aws.functions.get("Arbitration").is_busy
             and self._has_current_reports()
             and self._is_status_healthy()
             and self._would_fail_over()

@@ -63,10 +63,10 @@ class WidgetServer(http.server.ThreadingHTTPServer):
             _parse_json_object(state.forms) if self.aws.assumptions.widgets_receive_forms else {}
         )
         context = {"theme": state.theme, "forms": {"all": forms}, "params": {}}
-        markup = self.aws.invoke("Dashboard", {**payload, "widgetContext": context}).result
+        markup = self.aws.invoke("ReadOnlyApi", {**payload, "widgetContext": context}).result
         widget = sanitize_widget(str(markup))
         state = PageState(state.token, state.dark, json.dumps(widget.get_form_fields()))
-        arn = self.aws.functions.get("Dashboard").spec.arn
+        arn = self.aws.functions.get("ReadOnlyApi").spec.arn
         return render_dashboard(widget, arn, state, self.fault_panel, nonce)
 
 

@@ -106,9 +106,7 @@ class AwsEmulator:
         self.metrics = Metrics()
         self.alarms = Alarms(self.metrics, self._publish, self._store_alarm_state)
         self._auto_evaluate_alarms = minute_seconds > 0
-        self.functions = Functions(
-            self.scheduler, self._send_to_queue, async_retry_seconds, self._put_metric
-        )
+        self.functions = Functions(self.scheduler, async_retry_seconds, self._put_metric)
         self.events = EventBridge(
             self.account_id,
             self.region,
@@ -358,7 +356,7 @@ class AwsEmulator:
         the arbiter counts as having assumed that role, so only the operator is a participant.
         """
         is_operator = moto_services.current_principal() == "operator"
-        return is_operator and bool(self.stack.parameters.get("RouteTablesRole"))
+        return is_operator and bool(self.stack.outputs.get("RouteTablesRole"))
 
     def _handle_ec2(self, request: Request) -> Reply:
         authorize(request, self.context, self.sessions.get(request.principal))
@@ -411,13 +409,10 @@ class AwsEmulator:
             variables["AWS_LAMBDA_LOG_LEVEL"] = spec.log_level
         return {**variables, **spec.environment}
 
-    def _send_to_queue(self, arn: str, body: str, attributes: Mapping[str, str]) -> None:
+    def _send_to_queue(self, arn: str, body: str) -> None:
         sqs = self.client("sqs", "aws-services")
         url = sqs.get_queue_url(QueueName=arn.rpartition(":")[2])["QueueUrl"]
-        typed_attributes = {
-            k: {"DataType": "String", "StringValue": v} for k, v in attributes.items()
-        }
-        sqs.send_message(QueueUrl=url, MessageBody=body, MessageAttributes=typed_attributes)
+        sqs.send_message(QueueUrl=url, MessageBody=body)
         self._put_metric("AWS/SQS", "NumberOfMessagesSent", QueueName=arn.rpartition(":")[2])
 
     def _publish(self, arn: str, subject: str, message: str) -> None:

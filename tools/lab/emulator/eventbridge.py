@@ -25,7 +25,7 @@ from tools.lab.emulator.wire import Reply, Request, WireError
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from tools.lab.emulator.functions import Functions, PutMetric, SendToQueue
+    from tools.lab.emulator.functions import Functions, PutMetric
     from tools.lab.emulator.scheduler import Scheduler
 
     Event = dict[str, Any]
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 _LOG = logging.getLogger(__name__)
 MAX_ENTRIES = 10
 MAX_BYTES = 256 * 1024
-_TARGET_FIELDS = {"Id", "Arn", "DeadLetterConfig", "RetryPolicy", "Input", "InputTransformer"}
+_TARGET_FIELDS = {"Id", "Arn", "RetryPolicy", "Input", "InputTransformer"}
 
 
 class EventBridge:
@@ -46,7 +46,7 @@ class EventBridge:
         functions: Functions,
         scheduler: Scheduler,
         *,
-        send_to_queue: SendToQueue,
+        send_to_queue: Callable[[str, str], None],
         publish: Callable[[str, str], None],
         put_metric: PutMetric,
         minute_seconds: float,
@@ -224,7 +224,7 @@ class EventBridge:
             return
         match arn.split(":")[2]:
             case "sqs":
-                self._send_to_queue(arn, payload, {})
+                self._send_to_queue(arn, payload)
                 return
             case "sns":
                 self._publish(arn, payload)
@@ -238,15 +238,12 @@ class EventBridge:
     def _fail_delivery(
         self, rule_arn: str, target: Mapping[str, Any], event: Event, error_code: str
     ) -> None:
-        """Count a permanent failure and send the event to the dead-letter queue, if any."""
+        """Count a permanent failure."""
         arn = target["Arn"]
         *bus, rule = rule_arn.partition(":rule/")[2].split("/")
         bus_dimension = {"EventBusName": bus[0]} if bus else {}
         self._put_metric("AWS/Events", "FailedInvocations", **bus_dimension, RuleName=rule)
         _LOG.warning("event %s is not delivered to %s: %s", event["id"], arn, error_code)
-        if queue_arn := target.get("DeadLetterConfig", {}).get("Arn"):
-            attributes = {"RULE_ARN": rule_arn, "TARGET_ARN": arn, "ERROR_CODE": error_code}
-            self._send_to_queue(queue_arn, json.dumps(event), attributes)
 
 
 def build_target_input(target: Mapping[str, Any], event: Event) -> str:

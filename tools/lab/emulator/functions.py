@@ -1,29 +1,23 @@
-"""The Lambda control plane: the API, asynchronous invocation, retries and failure destinations."""
+"""The Lambda control plane: the API, asynchronous invocation and retries."""
 
 from __future__ import annotations
 
 import base64
 import json
 import time
-import uuid
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-from tools.lab.emulator.pool import Function, ThrottledError
+from tools.lab.emulator.pool import Function
 from tools.lab.emulator.wire import Reply, Request, WireError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Sequence
 
     from tools.lab.emulator.runtime import FunctionSpec, Invocation
     from tools.lab.emulator.scheduler import Scheduler
 
-    SendToQueue = Callable[[str, str, Mapping[str, str]], None]
     PutMetric = Callable[..., None]
     """Records an AWS metric, given its namespace, name, optional value and dimensions."""
-
-THROTTLE_SECONDS = (1.0, 2.0, 4.0, 8.0, 16.0)
-"""Lambda backs off "from 1 second to a maximum of 5 minutes" for a throttled asynchronous event."""
-
 
 _STALL_POLL_SECONDS = 0.5
 
@@ -33,7 +27,6 @@ class Functions:
 
     Args:
         scheduler: Runs asynchronous invocations.
-        send_to_queue: Sends an SQS message, given the queue ARN, body and attributes.
         retry_seconds: The delay before each retry of a failed asynchronous invocation.
         put_metric: Records the metrics that Lambda publishes.
     """
@@ -41,7 +34,6 @@ class Functions:
     def __init__(
         self,
         scheduler: Scheduler,
-        send_to_queue: SendToQueue,
         retry_seconds: Sequence[float],
         put_metric: PutMetric,
     ) -> None:
@@ -53,7 +45,6 @@ class Functions:
         """If True, asynchronous events stay queued while synchronous invocations still work, as in
         the AWS outage of October 20, 2025."""
         self._scheduler = scheduler
-        self._send_to_queue = send_to_queue
         self._retry_seconds = retry_seconds
         self._put_metric = put_metric
         self._subscribers: list[Callable[[Invocation], None]] = []
@@ -85,14 +76,10 @@ class Functions:
         """Invoke a function synchronously.
 
         Raises:
-            WireError: The function does not exist or is throttled.
+            WireError: The function does not exist, or the emulator has shut down.
         """
         function = self.get(name)
-        try:
-            invocation = function.invoke(payload)
-        except ThrottledError as error:
-            self._put_metric("AWS/Lambda", "Throttles", FunctionName=function.spec.name)
-            raise WireError("TooManyRequestsException", "Rate Exceeded.", 429) from error
+        invocation = function.invoke(payload)
         self._put_metric("AWS/Lambda", "Invocations", FunctionName=function.spec.name)
         failed = int(invocation.error is not None)
         self._put_metric("AWS/Lambda", "Errors", failed, FunctionName=function.spec.name)
@@ -102,77 +89,27 @@ class Functions:
         return invocation
 
     def invoke_async(self, name: str, payload: bytes) -> None:
-        """Queue an event. Failed invocations are retried, then sent to the failure destination."""
+        """Queue an event. Failed invocations are retried, and then dropped."""
         function, queued_at = self.get(name), time.monotonic()
-        self._scheduler.run(0.0, lambda: self._attempt(function, payload, queued_at, 0, 0))
+        self._scheduler.run(0.0, lambda: self._attempt(function, payload, queued_at, 0))
 
-    def _attempt(
-        self, function: Function, payload: bytes, queued_at: float, failures: int, throttles: int
-    ) -> None:
+    def _attempt(self, function: Function, payload: bytes, queued_at: float, failures: int) -> None:
         if self.async_queue_stalled:
-            retry = lambda: self._attempt(function, payload, queued_at, failures, throttles)  # noqa: E731
+            retry = lambda: self._attempt(function, payload, queued_at, failures)  # noqa: E731
             self._scheduler.run(_STALL_POLL_SECONDS, retry)
             return
-        policy = function.async_policy
         try:
-            invocation = self.invoke(function.spec.arn, payload)
-        except WireError:
-            throttles += 1
-            wait = THROTTLE_SECONDS[min(throttles, len(THROTTLE_SECONDS)) - 1]
-            error: dict[str, Any] = {"errorType": "TooManyRequestsException"}
-            exhausted = False
-        else:
-            if invocation.error is None:
+            if self.invoke(function.spec.arn, payload).error is None:
                 return
-            error, failures = invocation.error, failures + 1
-            exhausted = failures > policy.max_retry_attempts
-            wait = self._retry_seconds[min(failures, len(self._retry_seconds)) - 1]
-        if exhausted:
-            self._discard_event(function, payload, "RetriesExhausted", failures, error)
-        elif time.monotonic() + wait - queued_at > policy.max_event_age_seconds:
-            self._discard_event(function, payload, "EventAgeExceeded", failures, error)
+        except WireError:
+            return  # The emulator has shut down.
+        policy, failures = function.async_policy, failures + 1
+        wait = self._retry_seconds[min(failures, len(self._retry_seconds)) - 1]
+        is_expired = time.monotonic() + wait - queued_at > policy.max_event_age_seconds
+        if is_expired or failures > policy.max_retry_attempts:
+            self._put_metric("AWS/Lambda", "AsyncEventsDropped", FunctionName=function.spec.name)
         else:
-            self._scheduler.run(
-                wait, lambda: self._attempt(function, payload, queued_at, failures, throttles)
-            )
-
-    def _discard_event(
-        self,
-        function: Function,
-        payload: bytes,
-        condition: str,
-        attempts: int,
-        error: dict[str, Any],
-    ) -> None:
-        """Send a record to the failure destination and the payload to the dead-letter queue."""
-        request_id = str(uuid.uuid4())
-        self._put_metric("AWS/Lambda", "AsyncEventsDropped", FunctionName=function.spec.name)
-        if function.async_policy.on_failure_arn:
-            record = {
-                "version": "1.0",
-                "timestamp": time.strftime("%Y-%m-%dT%H:%M:%S.000Z", time.gmtime()),
-                "requestContext": {
-                    "requestId": request_id,
-                    "functionArn": f"{function.spec.arn}:$LATEST",
-                    "condition": condition,
-                    "approximateInvokeCount": attempts,
-                },
-                "requestPayload": json.loads(payload),
-                "responseContext": {
-                    "statusCode": 200,
-                    "executedVersion": "$LATEST",
-                    "functionError": "Unhandled",
-                },
-                "responsePayload": error,
-            }
-            self._send_to_queue(function.async_policy.on_failure_arn, json.dumps(record), {})
-        if function.spec.dead_letter_arn:
-            attributes = {
-                "RequestID": request_id,
-                "ErrorCode": "200",
-                "ErrorMessage": str(error.get("errorMessage", condition))[:1024],
-            }
-            self._send_to_queue(function.spec.dead_letter_arn, payload.decode(), attributes)
+            self._scheduler.run(wait, lambda: self._attempt(function, payload, queued_at, failures))
 
     def kill(self) -> None:
         """Kill the execution environments of all functions."""

@@ -22,17 +22,12 @@ MAX_ENVIRONMENTS = 3 * MAX_CONCURRENT_STARTS
 report, which would slow it down further."""
 
 
-class ThrottledError(Exception):
-    """The function's reserved concurrency is used up."""
-
-
 @dataclasses.dataclass(frozen=True, slots=True)
 class AsyncPolicy:
     """How a function's asynchronous events are retried: its EventInvokeConfig."""
 
     max_retry_attempts: int = 2
     max_event_age_seconds: float = 21_600.0
-    on_failure_arn: str | None = None
 
 
 class Function:
@@ -54,16 +49,12 @@ class Function:
         """Run one invocation in an idle environment, or in a new one.
 
         Raises:
-            ThrottledError: The reserved concurrency is used up.
             WireError: The emulator has shut down.
         """
         with self._lock:
             self._lock.wait_for(self._has_capacity)
             if self._closed:
                 raise WireError("ServiceException", "The emulator has shut down.", 500)
-            limit = self.spec.reserved_concurrency
-            if limit is not None and len(self._busy) >= limit:
-                raise ThrottledError(self.spec.name)
             cold, spec = not self._idle, self.spec
             environment = Environment(spec, self._variables) if cold else self._idle.pop()
             self._starting += cold

@@ -25,7 +25,6 @@ RECORDED_ONLY = {
     "AWS::IAM::Policy": _IAM,
     "AWS::IAM::ManagedPolicy": _IAM,
     "AWS::IAM::InstanceProfile": _IAM,
-    "AWS::SQS::QueuePolicy": _IAM,
     "AWS::SNS::TopicPolicy": _IAM,
     "AWS::Events::EventBusPolicy": _IAM,
     "AWS::Lambda::LayerVersion": "the layer's directory is added to the functions' PYTHONPATH",
@@ -203,17 +202,14 @@ def _update_function(request: ResourceRequest) -> None:
 
 def _build_function_spec(request: ResourceRequest) -> FunctionSpec:
     request.allow_only(
-        "Architectures", "Code", "DeadLetterConfig", "Description", "Environment", "FunctionName",
-        "Handler", "Layers", "LoggingConfig", "MemorySize", "RecursiveLoop",
-        "ReservedConcurrentExecutions", "Role", "Runtime", "Tags", "Timeout", "TracingConfig",
+        "Architectures", "Code", "Description", "Environment", "FunctionName", "Handler", "Layers",
+        "LoggingConfig", "MemorySize", "RecursiveLoop", "Role", "Runtime", "Tags", "Timeout",
+        "TracingConfig",
     )  # fmt: skip
     properties, name = request.properties, request.name("FunctionName")
     code, layers = request.locate_code(properties)
     request.context.function_roles[name] = properties["Role"]
-    reserved, logging = (
-        properties.get("ReservedConcurrentExecutions"),
-        properties.get("LoggingConfig", {}),
-    )
+    logging = properties.get("LoggingConfig", {})
     variables = properties.get("Environment", {}).get("Variables", {})
     return FunctionSpec(
         logical_id=request.logical_id,
@@ -229,8 +225,6 @@ def _build_function_spec(request: ResourceRequest) -> FunctionSpec:
         log_format=logging.get("LogFormat", "Text"),
         log_level=logging.get("ApplicationLogLevel", "INFO"),
         log_group=logging.get("LogGroup", f"/aws/lambda/{name}"),
-        reserved_concurrency=None if reserved is None else int(reserved),
-        dead_letter_arn=properties.get("DeadLetterConfig", {}).get("TargetArn"),
     )
 
 
@@ -265,14 +259,11 @@ def _create_event_invoke_config(request: ResourceRequest) -> RefAndAttributes:
         "DestinationConfig",
     )  # fmt: skip
     properties = request.properties
-    destinations = properties.get("DestinationConfig", {})
-    arn = destinations.get("OnFailure", {}).get("Destination")
-    if "OnSuccess" in destinations or (arn and ":sqs:" not in arn):
-        raise TemplateError(f"{request.logical_id}: only OnFailure to a queue is supported")
+    if properties.get("DestinationConfig"):  # SAM always sets this property, but leaves it empty.
+        raise TemplateError(f"{request.logical_id}: destinations are not supported")
     request.context.functions.get(properties["FunctionName"]).async_policy = AsyncPolicy(
         max_retry_attempts=int(properties.get("MaximumRetryAttempts", 2)),
         max_event_age_seconds=float(properties.get("MaximumEventAgeInSeconds", 21_600)),
-        on_failure_arn=arn,
     )
     return request.context.generate_name(request.logical_id), {}
 

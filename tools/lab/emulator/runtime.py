@@ -50,8 +50,6 @@ class FunctionSpec:
     log_format: str
     log_level: str
     log_group: str
-    reserved_concurrency: int | None
-    dead_letter_arn: str | None
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

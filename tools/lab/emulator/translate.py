@@ -88,12 +88,16 @@ def translate(
 ) -> Translation:
     """Translate a SAM template with its parameters.
 
+    A key of `parameters` such as "Settings.RunbookUrl" is not a parameter. It changes that entry of
+    the template's mapping `Settings`, as a user would with an editor.
+
     Raises:
         TemplateError: The template or a parameter is invalid, or one of the template's Rules
             fails. The message lists all problems found by the first check that failed.
     """
     source = copy.deepcopy(_parse_yaml(path.read_text()))
-    values = parameter_values(source.get("Parameters", {}), parameters or {})
+    overrides = _edit_settings(source, parameters or {})
+    values = parameter_values(source.get("Parameters", {}), overrides)
     check_rules(source.get("Rules", {}), values)
     code = _extract_code(source, path.resolve().parent)
     as_text = {k: ",".join(v) if isinstance(v, list) else str(v) for k, v in values.items()}
@@ -103,6 +107,14 @@ def translate(
         causes = [cause.message for cause in error.causes]
         raise TemplateError(f"{path.name}: {'; '.join(map(str, causes))}") from error
     return Translation(json.loads(template), values, code)
+
+
+def _edit_settings(source: dict[str, Any], overrides: Mapping[str, str]) -> dict[str, str]:
+    """Apply the overrides of the mapping `Settings` to a template, and return the others."""
+    remaining = dict(overrides)
+    for name, entry in source.get("Mappings", {}).get("Settings", {}).items():
+        entry["Value"] = remaining.pop(f"Settings.{name}", entry["Value"])
+    return remaining
 
 
 def parameter_values(declared: Mapping[str, Any], overrides: Mapping[str, str]) -> dict[str, Any]:
@@ -222,24 +234,14 @@ def _extract_code(source: dict[str, Any], folder: Path) -> dict[str, Code]:
         location = properties.get(name, default_location if name == "CodeUri" else None)
         if not isinstance(location, str) or location.startswith("s3://"):
             raise TemplateError(f"{logical_id}: {name} must be a local folder, not {location!r}")
-        if not (folder / location).is_dir():
+        is_built = resource.get("Metadata", {}).get("BuildMethod") == "makefile"
+        if not (is_built or (folder / location).is_dir()):
             raise TemplateError(f"{logical_id}: there is no folder {location}")
-        build_method = resource.get("Metadata", {}).get("BuildMethod")
-        code[logical_id] = Code(_find_import_folder(folder / location, build_method))
+        # Lambda imports a layer's code only from its `python` directory.
+        path = folder / location / "python" if name == "ContentUri" else folder / location
+        code[logical_id] = Code(None if is_built else path)
         properties[name] = f"s3://{LOCAL_BUCKET}/{logical_id}"
     return code
-
-
-def _find_import_folder(folder: Path, build_method: str | None) -> Path | None:
-    """Return the directory from which code can be imported without building it.
-
-    `python/` already has Lambda's layout, and our makefiles copy `src/` there. A makefile without
-    `src/` downloads packages, so the result is None. SAM copies any other directory unchanged.
-    """
-    for name in ("python", "src"):
-        if (folder / name).is_dir():
-            return folder / name
-    return None if build_method == "makefile" else folder
 
 
 def main() -> int:

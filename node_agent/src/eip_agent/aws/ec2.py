@@ -5,12 +5,12 @@ See https://docs.aws.amazon.com/AWSEC2/latest/APIReference/Query-Requests.html f
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from http import HTTPStatus
 from typing import Protocol
 from xml.etree import ElementTree as ET
 
-from eip_contract.state import AddressStatus, NodeStatus, get_private_ip
+from eip_contract.state import AddressStatus, ElasticIp, NodeStatus, get_private_ip
 
 from eip_agent.aws.client import AwsClock, CredentialProvider, ServiceClient
 from eip_agent.aws.http import AwsError
@@ -66,16 +66,16 @@ class Ec2Client:
 
     def locate(self, address: AddressStatus) -> frozenset[str]:
         """Return the IDs of the network interfaces that receive a floating IP's traffic."""
-        if address.elastic_ip:
-            parameters = {"AllocationId.1": address.allocation_id}
+        ip = address.floating_ip
+        if isinstance(ip, ElasticIp):
+            parameters = {"AllocationId.1": ip.allocation_id}
             root = _call(self._lookups, "DescribeAddresses", parameters)
             return frozenset({root.findtext("{*}addressesSet/{*}item/{*}networkInterfaceId", "")})
-        table_ids, destination = _parse_routes(address)
         # Unlike a list of IDs, a filter does not fail if a table has been deleted.
-        parameters = _build_filter("route-table-id", table_ids)
+        parameters = _build_filter("route-table-id", ip.route_table_ids)
         root = _call(self._lookups, "DescribeRouteTables", parameters)
         tables = root.iterfind("{*}routeTableSet/{*}item")
-        return frozenset(_find_route_target(table, destination) for table in tables)
+        return frozenset(_find_route_target(table, ip.destination) for table in tables)
 
     def is_running(self, instance_id: str) -> bool:
         """Return False if an instance is stopped or gone."""
@@ -112,33 +112,30 @@ def check_access(ec2: Ec2, address: AddressStatus, instance_id: str, node: NodeS
     """
     ec2.locate(address)
     ec2.is_running(instance_id)
-    ec2.move(address, node, is_dry_run=True)
+    try:
+        ec2.move(address, node, is_dry_run=True)
+    except AwsError as error:
+        if not isinstance(address.floating_ip, ElasticIp) or error.code != "UnauthorizedOperation":
+            raise
+        # Only this call shows that the tag is missing on the node's network interface.
+        hint = f"check the eip-arbiter:instance-arn tag of {node.interface_id}"
+        raise AwsError(error.kind, f"AssociateAddress: {error.code}; {hint}", error.code) from error
 
 
 def _list_move_calls(address: AddressStatus, node: NodeStatus) -> list[tuple[str, dict[str, str]]]:
-    target = {"NetworkInterfaceId": node.interface_id}
-    if address.elastic_ip:
+    ip = address.floating_ip
+    if isinstance(ip, ElasticIp):
         parameters = {
-            "AllocationId": address.allocation_id,
-            "PrivateIpAddress": get_private_ip(node.private_ips or (), address.private_ip_index),
+            "AllocationId": ip.allocation_id,
+            "PrivateIpAddress": get_private_ip(node.private_ips or (), ip.private_ip_index),
             "AllowReassociation": "true",
+            "NetworkInterfaceId": node.interface_id,
         }
-        return [("AssociateAddress", {**parameters, **target})]
-    table_ids, destination = _parse_routes(address)
-    if destination.startswith("pl-"):
-        key = "DestinationPrefixListId"
-    else:
-        key = "DestinationIpv6CidrBlock" if ":" in destination else "DestinationCidrBlock"
+        return [("AssociateAddress", parameters)]
     return [
-        ("ReplaceRoute", {"RouteTableId": table_id, key: destination, **target})
-        for table_id in table_ids
+        ("ReplaceRoute", ip.build_request(table_id, node.interface_id))
+        for table_id in ip.route_table_ids
     ]
-
-
-def _parse_routes(address: AddressStatus) -> tuple[list[str], str]:
-    """Return the route tables and the destination in an ID such as `rtb-1,rtb-2:10.9.0.1/32=a`."""
-    table_ids, _, route = address.allocation_id.partition(":")
-    return table_ids.split(","), route.partition("=")[0]
 
 
 def _find_route_target(table: ET.Element, destination: str) -> str:
@@ -148,7 +145,7 @@ def _find_route_target(table: ET.Element, destination: str) -> str:
     return ""
 
 
-def _build_filter(name: str, values: list[str]) -> dict[str, str]:
+def _build_filter(name: str, values: Sequence[str]) -> dict[str, str]:
     numbered = {f"Filter.1.Value.{number}": value for number, value in enumerate(values, 1)}
     return {"Filter.1.Name": name, **numbered}
 

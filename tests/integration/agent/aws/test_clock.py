@@ -17,7 +17,8 @@ def test_signatures_incarnation_and_switchover_do_not_depend_on_the_node_clock(
 ) -> None:
     aws_time = time.time() + offset_seconds
     node.region.clock_offset_seconds = offset_seconds
-    node.region.failover_request = {"id": "o1", "to": ME, "u": int((aws_time + 300) * 1000)}
+    until_ms = int((aws_time + 300) * 1000)
+    node.region.failover_request = {"id": "o1", "target": ME, "until_ms": until_ms}
     node.start()  # The fake rejects signatures that use the node's clock.
     assert abs(node.region.reports[-1].incarnation - aws_time) < 60
     begin = {"kind": "BeginMove", "request_id": "o1", "resource": "eip"}

@@ -14,15 +14,14 @@ from eip_agent.aws.ec2 import Ec2Client, check_access
 from eip_agent.aws.http import AwsError, Endpoint, EndpointSelector
 from eip_agent.aws.imds import CredentialCache, ImdsClient
 from eip_agent.config import Settings
-from eip_arbiter.aws.routes import RouteSet
-from eip_contract.state import NO_PRIVATE_IP, SETTLED, AddressStatus, NodeStatus
+from eip_contract.state import SETTLED, AddressStatus, ElasticIp, NodeStatus, OverlayIp
 
 from tests.support.agent.fake_node import FakeNode
 from tests.support.agent.hostile import build_response
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.world import World
 
-ADDRESS = AddressStatus("eip", "", None, 0, SETTLED, None, None, 0)
+ADDRESS = AddressStatus("eip", "", ElasticIp("", 0), None, 0, SETTLED, None, None, 0)
 OVERLAY_ROUTE = "10.99.0.10/32"
 
 
@@ -61,12 +60,12 @@ def get_interfaces(world: World, *names: str) -> set[str]:
 
 def get_address(world: World, resource: str, destination: str = OVERLAY_ROUTE) -> AddressStatus:
     if resource in world.overlays:
-        routes = RouteSet(world.overlays[resource].tables, destination, world.cluster_id)
+        overlay_ip = OverlayIp(destination, world.overlays[resource].tables, world.cluster_id)
         ip = destination.partition("/")[0]
-        return replace(ADDRESS, ip=ip, allocation_id=str(routes), private_ip_index=NO_PRIVATE_IP)
+        return replace(ADDRESS, ip=ip, floating_ip=overlay_ip)
     address, index = world.addresses[resource], list(world.addresses).index(resource)
     return replace(
-        ADDRESS, ip=address.public_ip, allocation_id=address.allocation_id, private_ip_index=index
+        ADDRESS, ip=address.public_ip, floating_ip=ElasticIp(address.allocation_id, index)
     )
 
 
@@ -158,6 +157,17 @@ def test_check_needs_each_permission_and_moves_nothing(
         world.allow_actions("others", *(f"ec2:{each}" for each in actions if each != missing))
         with pytest.raises(AwsError, match=f"refused: {missing}: UnauthorizedOperation"):
             check_access(*arguments)
+
+
+def test_denied_association_names_the_tag_of_the_interface(
+    aws: AwsEmulator, ec2: Ec2Client, world: World
+) -> None:
+    n2 = world.nodes["n2"]
+    world.tag("n2", "eip-arbiter:instance-arn", None)
+    tags = {"Resources": [n2.interface_id], "Tags": [{"Key": "eip-arbiter:instance-arn"}]}
+    aws.client("ec2", "lab").delete_tags(**tags)
+    with pytest.raises(AwsError, match=f"eip-arbiter:instance-arn tag of {n2.interface_id}"):
+        check_access(ec2, get_address(world, "eip"), n2.instance_id, get_node(world))
 
 
 def test_call_uses_the_other_endpoint_if_the_preferred_one_is_unreachable(

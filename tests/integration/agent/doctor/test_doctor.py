@@ -11,7 +11,14 @@ import pytest
 from eip_agent import __version__, doctor
 from eip_agent.config import Settings
 from eip_agent.finding import Finding, Level
-from eip_contract.state import NO_PRIVATE_IP, SETTLED, AddressStatus, ClusterStatus, NodeStatus
+from eip_contract.state import (
+    SETTLED,
+    AddressStatus,
+    ClusterStatus,
+    ElasticIp,
+    NodeStatus,
+    OverlayIp,
+)
 
 from tests.support.agent.fake_commands import FakeCommands
 from tests.support.agent.fake_node import ME, PUBLIC_IP, FakeNode, wait_until
@@ -19,9 +26,13 @@ from tests.support.agent.fake_node import ME, PUBLIC_IP, FakeNode, wait_until
 SETTINGS = Settings(cluster_id="web")
 PRIMARY, SECONDARY = "10.0.0.10", "10.0.0.11"
 NODE = NodeStatus(interface_id="eni-1", private_ips=(PRIMARY, SECONDARY))
-ADDRESS = AddressStatus("eip", PUBLIC_IP, None, 1, SETTLED, None, None, 0)
-ON_SECONDARY = replace(ADDRESS, private_ip_index=1)
-OVERLAY = replace(ADDRESS, ip="10.99.0.10", private_ip_index=NO_PRIVATE_IP)
+ADDRESS = AddressStatus(
+    "eip", PUBLIC_IP, ElasticIp("eipalloc-1", 0), None, 1, SETTLED, None, None, 0
+)
+ON_SECONDARY = replace(ADDRESS, floating_ip=ElasticIp("eipalloc-1", 1))
+OVERLAY = replace(
+    ADDRESS, ip="10.99.0.10", floating_ip=OverlayIp("10.99.0.10/32", ("rtb-1",), "web")
+)
 PUBLIC_ENDPOINT = "52.94.0.1"
 
 
@@ -103,7 +114,7 @@ def test_other_checks_run_without_daemon_and_send_no_report(
 def test_overlay_ip_that_no_interface_has_is_passed_to_cluster_checks(
     node: FakeNode, command: Doctor
 ) -> None:
-    node.region.private_ip_index = NO_PRIVATE_IP
+    node.region.floating_ip = OverlayIp(f"{PUBLIC_IP}/32", ("rtb-1",), "web")
     command.run()
     assert command.cluster_arguments == [{"eip": PUBLIC_IP}, {"eip": PUBLIC_IP}]
 

@@ -82,8 +82,6 @@ Resources:
       EventInvokeConfig:
         MaximumEventAgeInSeconds: !Ref EventAge
         MaximumRetryAttempts: !Ref Retries
-        DestinationConfig:
-          OnFailure: {Type: SQS, Destination: !GetAtt Failed.Arn}
       Events:
         Reports:
           Type: EventBridgeRule
@@ -92,9 +90,8 @@ Resources:
             Pattern:
               source: [{prefix: example.node/}]
               detail-type: [Node Report]
-            DeadLetterConfig: {Arn: !GetAtt Failed.Arn}
             RetryPolicy: {MaximumEventAgeInSeconds: 60, MaximumRetryAttempts: 2}
-        ArbitrationUrgent:
+        InstanceState:
           Type: EventBridgeRule
           Properties:
             Pattern:
@@ -145,6 +142,5 @@ Outputs:
   BusName: {Value: !Ref Bus}
   BusArn: {Value: !GetAtt Bus.Arn}
   TableName: {Value: !Ref Table}
-  FailedUrl: {Value: !Ref Failed}
   Policy: {Value: !Ref SenderPolicy}
   Pager: {Condition: IsLive, Value: !Ref LivePager}

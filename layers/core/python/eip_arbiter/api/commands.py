@@ -1,0 +1,228 @@
+"""The administrative API actions: `silence`, `remove-node` and `leave`.
+
+Every action requires the request field `cluster`. The optional fields `by` (the operator's name)
+and `reason` are recorded in the cluster's history. Times that end in `_ms` are milliseconds since
+the epoch.
+
+Terms:
+    arbiter: The control plane, which decides which node of a cluster gets each floating IP.
+    agent: The daemon on each node that sends status reports to the arbiter.
+    holder: The active node, which is the node that a floating IP is assigned to.
+    failover request: An operator's pending request to move the service and its IP to another node.
+    outbox: The part of a cluster's state that holds new history entries. An entry is saved there in
+        the same write as its change, so it cannot be lost. Flushing copies it to the history.
+        `silence` and `leave` do not use the outbox; they write to the history after the change.
+"""
+
+from __future__ import annotations
+
+import secrets
+from dataclasses import replace
+from datetime import datetime
+from typing import Any
+
+from eip_contract.validation import format_untrusted
+
+from eip_arbiter.api.requests import (
+    ConflictError,
+    Dependencies,
+    Payload,
+    RefusedError,
+    find_node,
+    load_cluster,
+    require_committed,
+)
+from eip_arbiter.arbitration import history
+from eip_arbiter.decision import liveness, membership
+from eip_arbiter.decision.models import (
+    DAY_MS,
+    ClusterState,
+    HistoryFacts,
+    Membership,
+    get_report_versions,
+)
+from eip_arbiter.ports import Conflict
+from eip_arbiter.text import format_time, format_timestamp, join_names
+
+MAX_SILENCE_DAYS = 90
+"""The longest silence. The limit ensures that a forgotten silence does not hide alerts forever.
+
+The schema has the same limit for `minutes`.
+"""
+
+EXAMPLE_TIME = "2026-11-22T23:00:00Z"
+"""A valid value of the `until` field, for error messages."""
+
+AGENT_LEAVE_COMMAND = "sudo eip-agent setup --leave"
+"""The command that makes a node stop using the arbiter."""
+
+
+def silence(deps: Dependencies, payload: Payload) -> dict[str, Any]:
+    """Suppress the alerts for a cluster or for one problem, for a limited time.
+
+    A cluster's silence can be set in advance, and covers every problem except an outage. A
+    problem's silence also ends when the problem does. Neither affects failover.
+
+    Request fields:
+        problem: The key of the problem, such as `web/down`. The problem must exist now, have
+            been detected recently, or already be silenced. Omit it to silence the cluster.
+        minutes: The duration of the silence.
+        until: The end of the silence, in ISO 8601 format, as an alternative to `minutes`.
+        end: If true, end the silence instead. `minutes` and `until` are then not allowed.
+
+    Returns:
+        `outcome` ("ok"), `message` and `until_ms`. `until_ms` is None if `end` was set.
+    """
+    now_ms = deps.arbiter.clock()
+    key = payload.fields.get("problem", "")
+    audit_suffix = payload.audit_suffix
+    should_end = payload.fields.get("end", False)
+    # Saving an end time of 0 removes a silence.
+    until_ms = 0 if should_end else _read_end_time_ms(payload, now_ms)
+    state = load_cluster(deps.arbiter.store, payload)
+    # The record of the last scheduled health check also holds the cluster's alerts and silences.
+    last_check = deps.fleet.read_last_check(state.cluster_id)
+    open_keys = [problem.key for problem in deps.checker.check_cluster(state, last_check).problems]
+    alert_keys = [f"{state.cluster_id}/{kind}" for kind in last_check.alerts]
+    if key and key not in (*open_keys, *alert_keys, *last_check.silences):
+        choices = ", ".join(open_keys) or "none"
+        raise RefusedError(f"{state.cluster_id} has no problem {key}: it has {choices}")
+    note = "" if key or should_end else "; DOWN alerts are still sent, and failover is not affected"
+    key = key or state.cluster_id
+    # Remove the expired silences in the same write, by setting their end times to 0.
+    expired = {name: 0 for name, end_ms in last_check.silences.items() if end_ms <= now_ms}
+    deps.fleet.save_silences(state.cluster_id, {**expired, key: until_ms})
+    status = f"silenced until {format_time(until_ms)}" if until_ms else "no longer silenced"
+    message = f"{key} is {status}{note}"
+    facts = HistoryFacts(by=payload.operator)
+    entry = history.build_standalone_entry(state, now_ms, "silence", message + audit_suffix, facts)
+    deps.arbiter.write_history([entry])
+    return {"outcome": "ok", "until_ms": until_ms or None, "message": message}
+
+
+def remove_node(deps: Dependencies, payload: Payload) -> dict[str, Any]:
+    """Remove a node from the cluster's state, for example after its instance was replaced.
+
+    The instance may still be running. If it keeps its tag and its agent, it registers again as an
+    unverified instance, and gets no floating IP until a member sees it in Corosync.
+
+    Request fields:
+        node: The name or instance ID of the node.
+
+    Returns:
+        `outcome` ("removed"), `message` and `instance_id`.
+
+    Raises:
+        RefusedError: The node has a floating IP, or is the target of a pending failover request.
+    """
+    now_ms = deps.arbiter.clock()
+    name = payload.fields["node"]
+    audit_suffix = payload.audit_suffix
+    state = load_cluster(deps.arbiter.store, payload)
+    # A name refers to a verified node if there is one, so that a clone cannot hide its original.
+    # Otherwise, search all instances: one that was joined by mistake has never been verified.
+    searched = state if state.find_nodes(name) else replace(state, membership=Membership())
+    node = find_node(searched, name)
+    for address in state.addresses.values():
+        label = history.describe_address(address)
+        if address.holder == node.instance_id:
+            hint = "use `switchover` or `failover` to move it to another node first"
+            raise RefusedError(f"{node.name} has {label}: {hint}")
+        if (request := address.request) and request.target == node.instance_id:
+            raise RefusedError(f"failover request {request.id} is moving {label} to {node.name}")
+    node_label = f"{node.name} ({node.instance_id})" if node.report else node.instance_id
+    message = f"{node_label} was removed; it gets no floating IP unless it rejoins in Corosync"
+    facts = HistoryFacts(node=node.name, by=payload.operator)
+    entry = history.build_entry(
+        state, None, now_ms, "remove-node", message + audit_suffix, facts=facts
+    )
+    new_state = membership.remove_instance(state, node.instance_id)
+    # Passing the version of the node's last report makes the write fail if the node has reported
+    # again since the state was read.
+    report_versions = get_report_versions(state, [node.instance_id])
+    state = require_committed(deps.arbiter.store.write(state, new_state, report_versions, entry))
+    deps.arbiter.flush_outbox(state)
+    return {"outcome": "removed", "message": message, "instance_id": node.instance_id}
+
+
+def leave(deps: Dependencies, payload: Payload) -> dict[str, Any]:
+    """Deregister a cluster from the arbiter by clearing its nodes, addresses and silences.
+
+    The history is kept. The next scheduled health check resolves the cluster's open alerts.
+
+    Request fields:
+        dry_run: If true, only check whether the cluster can leave.
+
+    Returns:
+        `outcome`, `message` and `known`. `known` is False if the cluster was not registered. The
+        outcome is "removed" if the state was cleared, and "ok" if nothing was changed.
+
+    Raises:
+        RefusedError: A node is still reporting.
+    """
+    now_ms = deps.arbiter.clock()
+    cluster_id = payload.fields["cluster"]
+    is_dry_run = payload.fields.get("dry_run", False)
+    audit_suffix = payload.audit_suffix
+    state = deps.arbiter.store.read(cluster_id)
+    if state is None or state.is_empty:
+        return {"outcome": "ok", "known": False, "message": f"{cluster_id} is not registered"}
+    _check_no_node_reports(state, now_ms)
+    if is_dry_run:
+        return {"outcome": "ok", "known": True, "message": f"{cluster_id} can leave"}
+    state = deps.arbiter.flush_outbox(state)
+    if silences := deps.fleet.read_last_check(cluster_id).silences:
+        # Saving an end time of 0 removes a silence.
+        deps.fleet.save_silences(cluster_id, dict.fromkeys(silences, 0))
+    # The cleared state gets a new random ID. If the cluster registers again later, the changed ID
+    # tells its agents that the state was reset.
+    empty_state = state.cleared(secrets.token_hex(4))
+    if isinstance(deps.arbiter.store.write(state, empty_state), Conflict):
+        raise ConflictError("the state changed concurrently and nothing was done; try again")
+    message = f"{cluster_id} has left the arbiter"
+    facts = HistoryFacts(by=payload.operator)
+    entry = history.build_entry(state, None, now_ms, "leave", message + audit_suffix, facts=facts)
+    deps.arbiter.write_history([entry])
+    return {"outcome": "removed", "known": True, "message": message}
+
+
+def _read_end_time_ms(payload: Payload, now_ms: int) -> int:
+    """Return the end time of a silence, from the request field `minutes` or `until`.
+
+    Raises:
+        RefusedError: `until` is not a time with a time zone within the next `MAX_SILENCE_DAYS`.
+    """
+    if "minutes" in payload.fields:
+        minutes: int = payload.fields["minutes"]
+        return now_ms + 60_000 * minutes
+    prefix = f"until is {format_untrusted(payload.fields['until'])}"
+    try:
+        until = datetime.fromisoformat(payload.fields["until"])
+    except ValueError:
+        until = None
+    if until is None or until.tzinfo is None:
+        detail = ", which has no time zone" if until else ""
+        raise RefusedError(f"{prefix}{detail}: expected a time such as {EXAMPLE_TIME}")
+    until_ms = int(until.timestamp() * 1000)
+    if until_ms <= now_ms:
+        raise RefusedError(f"{prefix}, which is in the past: it is now {format_timestamp(now_ms)}")
+    if until_ms > now_ms + MAX_SILENCE_DAYS * DAY_MS:
+        raise RefusedError(f"{prefix}, which is more than {MAX_SILENCE_DAYS} days ahead")
+    return until_ms
+
+
+def _check_no_node_reports(state: ClusterState, now_ms: int) -> None:
+    """Check that all agents have stopped, because a cluster that reports still uses the arbiter.
+
+    Raises:
+        RefusedError: A node is still reporting. The message lists the active nodes first.
+    """
+    holders = {address.holder for address in state.addresses.values()}
+    nodes = [node for node in state.nodes.values() if liveness.shutdown_state(node) != "terminated"]
+    # Sort the active nodes first (False sorts before True), and then by name.
+    nodes.sort(key=lambda node: (node.instance_id not in holders, node.name))
+    if reporting := [node.name for node in nodes if liveness.is_fresh(node, now_ms)]:
+        raise RefusedError(
+            f"the agent is still reporting on {join_names(reporting)}, or stopped less than 30 s "
+            f"ago. Run on {', then on '.join(reporting)}: {AGENT_LEAVE_COMMAND}"
+        )

@@ -1,0 +1,498 @@
+"""The API actions that move a floating IP: `failover`, `switchover` and `cancel`.
+
+As in Patroni, a `switchover` requires a healthy active node, and a `failover` does not. Once
+accepted, both work the same way. A request that cannot succeed is refused before any service stops.
+An accepted request is saved in the state before anything acts on it.
+The function then waits for the outcome, so that the caller does not have to poll.
+
+Every action requires the request field `cluster`. The field `resource` selects a floating IP by its
+Pacemaker resource, and is optional if the cluster has only one IP or the resource is named `eip`.
+The optional fields `by` (the operator's name) and `reason` are recorded in the cluster's history.
+
+Terms:
+    arbiter: The control plane, whose rules decide which node gets each floating IP (`Address`).
+    agent: The daemon on each node that sends status reports to the arbiter.
+    holder: The active node, which is the node that a floating IP is assigned to.
+    claim: A node's report that it is starting or running the service, and so needs the IP.
+    grant: The arbiter's decision to assign an IP to a node. Each grant increments the IP's `term`.
+    group: The floating IPs of one Pacemaker resource group, which always move together.
+    failover request: A stored request that asks the target node's agent to have Pacemaker start
+        the service there. The request is pending until it succeeds, fails, expires or is canceled.
+    reconcile: To evaluate the rules on a cluster's state and apply their decisions.
+    dry run: A request with `dry_run` set, which runs the checks and changes nothing.
+    EC2 dry run: A call that asks EC2 whether it would allow a move. Real requests make it too.
+    context: A `RuleContext`, which is a cluster's state, one of its IPs and the current time.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from dataclasses import dataclass, replace
+from typing import Any
+
+from eip_contract.fencing import UNCLEAN_STATES
+
+from eip_arbiter.api.move_warnings import list_power_off_warnings
+from eip_arbiter.api.requests import (
+    Dependencies,
+    Payload,
+    RefusalCode,
+    RefusedError,
+    find_address,
+    find_node,
+    load_cluster,
+    require_committed,
+)
+from eip_arbiter.arbitration.arbiter import Arbiter
+from eip_arbiter.arbitration.history import describe_address, describe_placement
+from eip_arbiter.decision import liveness, rules
+from eip_arbiter.decision.context import RuleContext
+from eip_arbiter.decision.models import (
+    ClusterState,
+    FailoverRequest,
+    HistoryFacts,
+    Node,
+    RequestOutcome,
+    fingerprint_prefix,
+)
+from eip_arbiter.health import outages, readiness
+from eip_arbiter.health.problems import describe_progress
+from eip_arbiter.ports import Ec2Error, StoreError
+from eip_arbiter.text import join_names
+
+REQUEST_TIMEOUT_MS = 600_000
+"""How long a failover request can stay pending. A large database can take minutes to stop."""
+
+FORCED_DRY_RUN_CUTOFF_MS = 5_000
+"""After this long, a forced request skips its remaining EC2 dry runs.
+
+Otherwise, slow responses from EC2 could make the function time out before the request is saved.
+"""
+
+POLL_INTERVAL_SECONDS = 0.25
+"""The delay between reads of the state while the function waits for a failover's outcome."""
+
+MAX_SEARCHED_ENTRIES = 40
+"""How many history entries are searched for the outcome of a failover request.
+
+A caller can repeat any of the last five requests to get its outcome. This number covers the entries
+of those five requests and of the moves that they caused.
+"""
+
+FORCE_HINT = "use `force` to override"
+"""The remediation for a refusal that `force` overrides."""
+
+
+@dataclass(frozen=True)
+class _Move:
+    """The validated parameters of a `failover` or `switchover` action.
+
+    Attributes:
+        context: The floating IP to move, and the cluster's state when the request arrived.
+        target: The node to move the IP to.
+        force: True to allow a target that automatic failover would skip.
+        dry_run: True to run only the checks.
+        audit_suffix: Who asked and why, in parentheses, to append to history messages. It is ""
+            if the request has neither `by` nor `reason`.
+        operator: The operator's name, or "" if the request has none.
+    """
+
+    context: RuleContext
+    target: Node
+    force: bool
+    dry_run: bool
+    audit_suffix: str
+    operator: str
+
+    @classmethod
+    def from_payload(cls, arbiter: Arbiter, payload: Payload) -> _Move:
+        """Load the cluster, and return the move that the request describes."""
+        context = _load_context(arbiter, payload)
+        target = find_node(context.state, payload.fields["target"])
+        force, dry_run = payload.fields.get("force", False), payload.fields.get("dry_run", False)
+        return cls(context, target, force, dry_run, payload.audit_suffix, payload.operator)
+
+    @property
+    def description(self) -> str:
+        """Return text such as "203.0.113.10 (eip) from n1 to n2", with every IP of the group."""
+        addresses = " and ".join(map(describe_address, self.context.group))
+        source = self.context.node_name(self.context.address.holder)
+        return f"{addresses} from {source} to {self.target.name}"
+
+    @property
+    def facts(self) -> HistoryFacts:
+        """Return the target, the current active node and the operator, for a history entry."""
+        holder = self.context.address.holder
+        previous_node = self.context.node_name(holder) if holder else ""
+        return HistoryFacts(node=self.target.name, previous_node=previous_node, by=self.operator)
+
+    def build_response(self, outcome: str, message: str) -> dict[str, Any]:
+        """Return an API response that includes the target node's name."""
+        return {"outcome": outcome, "to": self.target.name, "message": message}
+
+
+def request_failover(deps: Dependencies, payload: Payload) -> dict[str, Any]:
+    """Have Pacemaker move the service and its floating IPs to a node, and wait for the outcome.
+
+    This function checks that the target can take over, and saves a failover request in the
+    cluster's state. The target's agent then has Pacemaker move the service. Meanwhile, this
+    function polls the state until the request ends or `wait_seconds` have passed.
+
+    A retry is safe. If a request with the same `request_id` is pending or ended recently, no second
+    request is saved, and the response describes the original request.
+
+    Request fields:
+        target: The name or instance ID of the node to move to. Required.
+        active_node: The node that the caller expects to have the IP now. Optional. If that node
+            does not have the IP, the request is refused.
+        request_id: The ID of the failover request. The default is Lambda's request ID.
+        wait_seconds: How long to wait for the outcome. The schema's maximum must fit in the
+            function's timeout.
+        force: If true, allow a target that automatic failover would skip. The target's agent then
+            clears the node's failures, its standby mode and the bans of `crm_resource`. With or
+            without `force`, the agent moves nothing if Pacemaker would not run the service there.
+        dry_run: If true, only check whether the request would be accepted.
+
+    Returns:
+        A response with `outcome`, `message` and `to`, which is the target's name. Unless `dry_run`
+        is set, the response also has `request`, which is the request ID. The outcome is one of:
+
+        - "moved": The target runs the service and has the IP.
+        - "accepted": The request is still pending. The response also has `progress`.
+        - "ended": The request failed, timed out, or was canceled or replaced.
+        - "unknown": DynamoDB did not confirm that the request was saved, or the request has ended
+          but its outcome was not found in the cluster's history.
+        - "would-move": The dry run succeeded. The response also has `plan`, and `warnings`, which
+          is a list of objects with the fields of `MoveWarning`.
+        - "would-not-move": `dry_run` is set, and the same request was already submitted.
+
+    Raises:
+        RefusedError: The target cannot take over. A `switchover` is also refused, with the
+            code `ACTIVE_NODE_UNHEALTHY`, if only a `failover` is possible.
+    """
+    # "" means that any node can be the active node.
+    expected_holder = payload.fields.get("active_node", "")
+    request_id = payload.fields.get("request_id", payload.invocation_id)
+    wait_ms = 1000 * payload.fields["wait_seconds"]
+    move = _Move.from_payload(deps.arbiter, payload)
+    context = move.context
+    request = FailoverRequest(
+        id=request_id,
+        target=move.target.instance_id,
+        force=move.force,
+        issued_at_ms=context.now_ms,
+        until_ms=context.now_ms + REQUEST_TIMEOUT_MS,
+    )
+    if not _is_duplicate(context, request):
+        # The request is new, so check it and save it. A duplicate was checked and saved earlier.
+        _check_failover(move, expected_holder)
+        # This check follows those of the target, so that the suggested failover would pass them.
+        if payload.action == "switchover" and (
+            blocker := outages.describe_switchover_blocker(context, move.target)
+        ):
+            reason = f"a switchover needs a healthy active node, but {blocker}"
+            raise RefusedError(reason, RefusalCode.ACTIVE_NODE_UNHEALTHY, hint="use `failover`")
+        _check_ec2_dry_run(deps.arbiter, move)
+        if move.dry_run:
+            cleanup = f"clear the manual bans, failures and standby mode of {move.target.name}"
+            forced_steps = f"{cleanup}, start the service there, and " if move.force else ""
+            plan = f"Pacemaker would {forced_steps}move {move.description}"
+            risks = [] if move.target is context.holder else list_power_off_warnings(context)
+            warnings = [warning._asdict() for warning in risks]
+            response = move.build_response("would-move", f"{plan}; nothing was done")
+            return {**response, "plan": plan, "warnings": warnings}
+        try:
+            new_state = _save_request(deps.arbiter, payload.action, move, request)
+        except StoreError as error:
+            message = (
+                f"failover request {request_id} may or may not have been accepted ({error}); "
+                f"check `status`, or retry with request_id {request_id}, which runs at most once"
+            )
+            deps.arbiter.telemetry.error(
+                "Failover request outcome is unknown",
+                cluster=context.state.cluster_id,
+                request=request_id,
+                error=str(error),
+            )
+            return {**move.build_response("unknown", message), "request": request_id}
+        context = replace(context, state=new_state)
+    elif move.dry_run:
+        # The request is a duplicate, so submitting it without `dry_run` would start nothing new.
+        message = f"failover request {request_id} was already submitted"
+        return move.build_response("would-not-move", message)
+    # The request is saved, either by this invocation or by an earlier one.
+    response = _wait_for_outcome(deps, context, request, context.now_ms + wait_ms)
+    return {**response, "request": request_id, "to": move.target.name}
+
+
+def cancel(deps: Dependencies, payload: Payload) -> dict[str, Any]:
+    """Cancel the pending failover request of a floating IP.
+
+    Canceling does not stop Pacemaker if it has already begun to move the service.
+
+    Request fields:
+        request: If given, the action is refused unless the pending request has this ID.
+
+    Returns:
+        `outcome` ("canceled"), `request` (the ID of the canceled request) and `message`. If no
+        request is pending and none was specified, the outcome is "ok", so a retry is harmless.
+
+    Raises:
+        RefusedError: The specified failover request is not pending.
+    """
+    expected_id = payload.fields.get("request")
+    audit_suffix = payload.audit_suffix
+    context = _load_context(deps.arbiter, payload)
+    # The IPs of a group share one failover request, which is stored on `request_address`.
+    pending = context.request_address.request
+    label = describe_address(context.address)
+    if pending is None:
+        hint = "see `history` for the outcome of the last request"
+        message = f"no failover request is pending for {label}; {hint}"
+        if expected_id:
+            raise RefusedError(message)
+        return {"outcome": "ok", "message": message}
+    if expected_id and expected_id != pending.id:
+        raise RefusedError(f"the pending request for {label} is {pending.id}, not {expected_id}")
+    reason = "it was canceled"
+    message = f"failover request {pending.id} ended: {reason}"
+    facts = HistoryFacts(
+        ended_request_id=pending.id,
+        request_outcome=RequestOutcome.CANCELED,
+        by=payload.operator,
+        reason=reason + audit_suffix,
+    )
+    # Writing None as the request ends the pending request.
+    result = deps.arbiter.write_request(context, None, "cancel", message + audit_suffix, facts)
+    deps.arbiter.reconcile_after_command(require_committed(result))
+    message += "; if Pacemaker is already moving the service, the address follows it"
+    return {"outcome": "canceled", "request": pending.id, "message": message}
+
+
+def _load_context(arbiter: Arbiter, payload: Payload) -> RuleContext:
+    """Return the context of the IP that the fields `cluster` and `resource` select."""
+    resource = payload.fields.get("resource", "")
+    state = load_cluster(arbiter.store, payload)
+    return RuleContext(state, find_address(state, resource), arbiter.policy, arbiter.clock())
+
+
+def _is_duplicate(context: RuleContext, request: FailoverRequest) -> bool:
+    """Return True if an identical failover request is pending or ended recently.
+
+    Requests are compared by fingerprint. A fingerprint has two parts: a hash of the request ID, and
+    then a hash of the target and the `force` flag. The state keeps the fingerprints of the last few
+    requests that ended.
+
+    Raises:
+        RefusedError: The ID was already used with a different target or `force` flag.
+    """
+    fingerprints = [ended for address in context.group for ended in address.ended_requests]
+    fingerprints += [address.request.fingerprint for address in context.group if address.request]
+    id_hash = fingerprint_prefix(request.id)
+    is_id_used = any(fingerprint.startswith(id_hash) for fingerprint in fingerprints)
+    if is_id_used and request.fingerprint not in fingerprints:
+        raise RefusedError(
+            f"request_id {request.id} was already used for {describe_address(context.address)} "
+            "with a different target or force setting; use a new request_id"
+        )
+    return request.fingerprint in fingerprints
+
+
+def _check_failover(move: _Move, expected_holder: str) -> None:
+    """Check, based on the nodes' latest reports, that the target can take over the service.
+
+    Args:
+        move: The requested failover.
+        expected_holder: The name or instance ID of the node that must have the IP, or "" for any.
+
+    Raises:
+        RefusedError: A check failed. The code is `FORCE_REQUIRED` if `force` overrides the check.
+    """
+    context, target, address = move.context, move.target, move.context.address
+    holder_name = context.node_name(address.holder)
+    if expected_holder not in ("", holder_name, address.holder):
+        raise RefusedError(f"{holder_name} has {describe_address(address)}, not {expected_holder}")
+    # The target already runs the service and no request is pending, so there is nothing to do.
+    # (With a pending request, the new request is useful, because it replaces the pending one.)
+    if rules.is_group_served_by(context, target) and context.request_address.request is None:
+        raise RefusedError(f"{target.name} already has {address.ip}")
+    # First, check the conditions that even `force` cannot override.
+    refusal = rules.target_refusal_reason(context, target, force=True)
+    if reason := refusal or readiness.unreachable_reason(context, target):
+        raise RefusedError(f"{target.name} {reason}, so it cannot take over")
+    _check_fencing(context, target)
+    if move.force:
+        return
+    for ip_context in map(context.for_address, context.group):
+        reason = rules.target_refusal_reason(ip_context, target, force=False)
+        if not reason and (cannot_run := readiness.cannot_run_reason(ip_context, target)):
+            reason = f"{cannot_run}; `eip-agent doctor` on that node lists bans and failed actions"
+        if reason:
+            message = f"{target.name} {reason}"
+            raise RefusedError(message, RefusalCode.FORCE_REQUIRED, hint=FORCE_HINT)
+
+
+def _check_fencing(context: RuleContext, target: Node) -> None:
+    """Refuse to move a running service while the target's partition must fence another node."""
+    report, holder = target.report, context.holder
+    if not (report and holder and holder.name in report.members and context.is_claiming(holder)):
+        return
+    unclean = sorted(name for name, state in report.fencing.items() if state in UNCLEAN_STATES)
+    if unclean and holder.name not in unclean and holder is not target:
+        raise RefusedError(
+            f"Pacemaker would stop the service on {holder.name}, but cannot start it until it has "
+            f"fenced {join_names(unclean)}; try again after fencing has succeeded"
+        )
+
+
+def _check_ec2_dry_run(arbiter: Arbiter, move: _Move) -> None:
+    """Check with a dry run that EC2 would move each IP of the group to the target.
+
+    A dry run can be inconclusive, for example if it times out. A forced request then proceeds,
+    because operators need to be able to fail over while AWS has problems.
+
+    If EC2 definitely refuses the move, even a forced request is refused. Otherwise, the service
+    would stop on the active node and be unreachable on the target, which cannot get the IP.
+
+    Raises:
+        RefusedError: EC2 would refuse a move. Without `force`, an inconclusive dry run also raises.
+    """
+    target = move.target
+    for address in move.context.group:
+        description = f"{describe_address(address)} to {target.name}"
+        problem = target.interface_problem(address.floating_ip)
+        # For an overlay IP, a problem with the interface rules out the move without a call to EC2.
+        refusal = f"it {problem}" if (problem and address.is_overlay_ip) else None
+        # For an Elastic IP, a problem means that the target lacks the private IP to map it to. That
+        # is no reason to refuse, because Pacemaker might move the private IP along with the
+        # service. The dry run uses the target's primary private IP instead.
+        primary_ip = target.primary_private_ip or target.assigned_private_ip(0)
+        private_ip = primary_ip if problem else target.private_ip(address.floating_ip)
+        # The time limit applies only to forced requests, so other requests count as 0 ms.
+        elapsed_ms = (arbiter.clock() - move.context.now_ms) if move.force else 0
+        try:
+            if not refusal and elapsed_ms <= FORCED_DRY_RUN_CUTOFF_MS:
+                instance_id = target.instance_id_if_unambiguous
+                refusal = arbiter.providers[address.kind].dry_run(
+                    address.floating_ip, target.interface_id, private_ip, instance_id
+                )
+        except Ec2Error as error:
+            if error.is_permanent:
+                refusal = error.code
+            elif not move.force:
+                raise RefusedError(
+                    f"EC2 gave no definite response to a dry run of moving {description}: "
+                    f"{error.code}",
+                    RefusalCode.DRY_RUN_INCONCLUSIVE,
+                    hint="nothing was done. Try again, or use `force`",
+                ) from error
+        if refusal:
+            hint = "nothing was done. Use `doctor` for details"
+            raise RefusedError(f"EC2 would not move {description}: {refusal}; {hint}")
+
+
+def _save_request(
+    arbiter: Arbiter, action: str, move: _Move, request: FailoverRequest
+) -> ClusterState:
+    """Save a failover request in place of any pending request, reconcile, and return the new state.
+
+    `action` is "failover" or "switchover", and is recorded in the history.
+
+    Raises:
+        ConflictError: The state changed after it was read, so the request was not saved.
+        StoreError: DynamoDB did not confirm the write, so the request might have been saved.
+    """
+    facts = replace(move.facts, request_id=request.id)
+    message = f"failover request {request.id} was accepted: {move.description}"
+    message += ", forced" if request.force else ""
+    if pending := move.context.request_address.request:
+        reason = f"it was replaced by {request.id}"
+        message += f"; failover request {pending.id} ended: {reason}"
+        facts = replace(
+            facts,
+            ended_request_id=pending.id,
+            request_outcome=RequestOutcome.REPLACED,
+            reason=reason + move.audit_suffix,
+        )
+    message += move.audit_suffix
+    result = arbiter.write_request(move.context, request, action, message, facts)
+    return arbiter.reconcile_after_command(require_committed(result))
+
+
+def _wait_for_outcome(
+    deps: Dependencies, context: RuleContext, request: FailoverRequest, until_ms: int
+) -> dict[str, Any]:
+    """Poll the state until the failover request ends or the clock reaches `until_ms`.
+
+    The arbiter's rules decide when and why a request ends, and record that in the history. This
+    function only reports their decision. It ignores DynamoDB errors: the request is already saved
+    and proceeds anyway, so a failed read must not be reported as a failed request.
+
+    Returns:
+        `outcome` and `message`, as `request_failover` describes them. If the request is still
+        pending, the result also has `progress`.
+    """
+    state, resource = context.state, context.address.resource
+    while _is_pending(state, request) and deps.arbiter.clock() < until_ms:
+        deps.sleep(POLL_INTERVAL_SECONDS)
+        with contextlib.suppress(StoreError):
+            latest_state = deps.arbiter.store.read(state.cluster_id) or state
+            state = _reconcile_if_no_node_reports(deps.arbiter, latest_state)
+    address = state.addresses.get(resource)
+    placement = describe_placement(state, address) if address else f"{resource} has no address"
+    if _is_pending(state, request):
+        context = replace(context, state=state, address=address or context.address)
+        message = f"{describe_progress(context, request)}; {placement}"
+        progress = _format_progress(context, request)
+        return {"outcome": "accepted", "progress": progress, "message": message}
+    # The request has ended, so search for the history entry with its outcome, newest first. Start
+    # with `state.outbox`, where new entries are kept until they are copied to the history.
+    entries = list(reversed(state.outbox))
+    with contextlib.suppress(StoreError):
+        entries += deps.fleet.read_history(state.cluster_id, MAX_SEARCHED_ENTRIES)
+    matches = (entry.facts for entry in entries if entry.facts.ended_request_id == request.id)
+    facts = next(matches, None)
+    if facts is None or facts.request_outcome is None:
+        message = f"the failover request has ended, see `history` for its outcome; {placement}"
+        return {"outcome": "unknown", "message": message}
+    outcome = "moved" if facts.request_outcome is RequestOutcome.COMPLETED else "ended"
+    return {"outcome": outcome, "message": f"{facts.reason}; {placement}"}
+
+
+def _is_pending(state: ClusterState, request: FailoverRequest) -> bool:
+    """Return True if the failover request is still pending for any IP of the cluster."""
+    return any(ip.request and ip.request.id == request.id for ip in state.addresses.values())
+
+
+def _reconcile_if_no_node_reports(arbiter: Arbiter, state: ClusterState) -> ClusterState:
+    """Reconcile the cluster if all its nodes have stopped reporting, and return the latest state.
+
+    Only the arbiter's rules can decide that a failover request has failed, and they normally run
+    when a node's report arrives. If no node reports, the request would stay pending throughout the
+    caller's wait. This function therefore runs the rules itself.
+    """
+    now_ms = arbiter.clock()
+    is_reporting = any(liveness.is_fresh(node, now_ms) for node in state.verified_nodes.values())
+    return state if is_reporting else arbiter.reconcile_after_command(state)
+
+
+def _format_progress(context: RuleContext, request: FailoverRequest) -> dict[str, Any]:
+    """Return the progress of a pending request as fields, so that a client can detect changes.
+
+    Returns:
+        A dictionary with these fields:
+
+        - `state`: The progress that the target's agent reported, or "pending" if it reported none.
+        - `resource_states`: The state of the Pacemaker resource on each node, by node name.
+        - `active_node`: The name of the node that has the IP, or None if no node has it.
+        - `phase`: "moving" until EC2 confirms a move of the IP, and "settled" otherwise.
+    """
+    target = context.state.nodes.get(request.target)
+    progress = target.report.request if target and target.report else None
+    nodes = context.state.verified_nodes.values()
+    return {
+        "state": progress.state if progress else "pending",
+        "resource_states": {node.name: context.resource_state(node) for node in nodes},
+        "active_node": context.holder.name if context.holder else None,
+        "phase": context.address.phase.value,
+    }

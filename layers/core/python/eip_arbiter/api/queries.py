@@ -1,0 +1,496 @@
+"""The read-only API actions: `list`, `status`, `history` and `doctor`.
+
+Each response has a `message` for people, and fields with the same information for scripts. Every
+action except `list` requires the request field `cluster`. Those actions raise `RefusedError` if the
+cluster is unknown.
+
+Terms:
+    arbiter: The control plane, whose rules decide which node gets each floating IP (`Address`).
+    holder: The active node, which is the node that a floating IP is assigned to.
+    claim: A node's report that it is starting or running the service, and so needs the IP.
+    challenge: A period that starts when another node claims the holder's IP. The holder loses the
+        IP unless it reports before the challenge expires.
+    grant: The arbiter's decision to assign an IP to a node. Each grant increments the IP's `term`.
+    failover request: An operator's pending request to move the service and its IP to another node.
+    verified node: A node that the arbiter accepts as a cluster member. Once two nodes have seen
+        each other in Corosync, the cluster's EC2 tag alone no longer makes an instance a member.
+    reconciler: The scheduled function that checks each cluster against EC2 once a minute.
+    EC2 dry run: A call that asks EC2 whether it would allow a move, without making the move.
+    context: A `RuleContext`, which is a cluster's state, one of its IPs and the current time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any
+
+from eip_contract.report import ReportRejected
+from eip_contract.state import ElasticIp
+
+from eip_arbiter.api.requests import (
+    Dependencies,
+    Payload,
+    RefusedError,
+    UnavailableError,
+    load_cluster,
+)
+from eip_arbiter.arbitration import history
+from eip_arbiter.arbitration.discovery import plan_sync
+from eip_arbiter.decision import decide
+from eip_arbiter.decision.context import RuleContext
+from eip_arbiter.decision.models import Address, ClusterState, Node
+from eip_arbiter.health.addresses import AddressHealth
+from eip_arbiter.health.checker import ClusterHealth
+from eip_arbiter.health.models import SEVERITY_LABELS, STATE_BY_SEVERITY, CheckResult, Ec2Reader
+from eip_arbiter.health.readiness import (
+    get_reported_resource,
+    keep_confirmed_members,
+    list_standby_nodes,
+    unreachable_reason,
+)
+from eip_arbiter.health.serving import find_node_with_ip
+from eip_arbiter.ports import TAG_CLUSTER, TAG_STACK, UNAUTHORIZED, Ec2Error, StoreError, TagScan
+from eip_arbiter.reconciler import dry_runs
+from eip_arbiter.reconciler.loop import find_ec2_faults
+from eip_arbiter.text import build_command, format_age, format_time, format_timestamp, join_names
+
+DRY_RUN_CUTOFF_MS = 12_000
+"""After this long, `doctor` starts no more EC2 dry runs.
+
+This leaves enough time for the slowest possible call to finish before the function times out.
+"""
+
+Check = tuple[str, bool, str]
+"""The result of one `doctor` check: its name, True if it passed, and a message."""
+
+
+def list_clusters(deps: Dependencies, payload: Payload) -> dict[str, Any]:
+    """Return a summary of every cluster, starting with the cluster that has the worst problem.
+
+    Request fields:
+        limit: The maximum number of clusters to return.
+        problems: If true, return only the clusters that have a problem.
+        zone: Return only the clusters that have, or might have, a node in this Availability Zone.
+
+    Returns:
+        `outcome` ("ok"), `message`, `clusters` (see `_format_list_entry`) and `omitted`. `omitted`
+        counts the clusters that were left out because of `limit` or could not be read in time.
+        `totals` is the end of `message`. It covers all clusters in `zone`, or else the whole fleet.
+    """
+    limit, zone = payload.fields["limit"], payload.fields.get("zone")
+    only_problems = payload.fields.get("problems", False)
+    fleet = deps.checker.check_fleet(deps.fleet)
+    if zone:
+        # A cluster with an unknown zone (""), such as an unreadable cluster, must not be hidden.
+        in_zone = tuple(cluster for cluster in fleet.clusters if cluster.zones & {zone, ""})
+        if not in_zone:
+            raise RefusedError(f"no node is known to be in the zone {zone}")
+        fleet = replace(fleet, clusters=in_zone)
+    clusters = [cluster for cluster in fleet.clusters if cluster.problems or not only_problems]
+    worst = next(iter(fleet.clusters), None)
+    total = len(fleet.clusters) + fleet.unread_count
+    counts = {SEVERITY_LABELS[severity]: count for severity, count in fleet.counts.items()}
+    counts["not read in time"] = fleet.unread_count
+    breakdown = ", ".join(f"{count} {label}" for label, count in counts.items() if count)
+    totals = f"{total} cluster{'s' if total > 1 else ''}: {breakdown}."
+    worst_problem = f"{worst.message} " if worst and worst.problems else ""
+    return {
+        "outcome": "ok",
+        "clusters": [_format_list_entry(cluster) for cluster in clusters[:limit]],
+        "omitted": max(0, len(clusters) - limit) + fleet.unread_count,
+        "totals": totals if worst else "",
+        "message": (worst_problem + totals) if worst else "No cluster has reported yet.",
+    }
+
+
+def get_status(deps: Dependencies, payload: Payload) -> dict[str, Any]:
+    """Return the problems, the floating IPs and the nodes of one cluster.
+
+    Returns:
+        `outcome` ("ok"), `message`, the fields of `format_summary`, and these fields:
+
+        - `version`: The version number of the stored state.
+        - `nodes`: One entry for each confirmed member (see `_format_node`).
+        - `fallback`: Its `state` ("ready", "none", "at_risk" or "unknown"), a `message`, and
+          `last_move`, which is None or has the `node`, the `instance` and the time `at`.
+    """
+    state = load_cluster(deps.arbiter.store, payload)
+    cluster = deps.checker.check_cluster(state, deps.fleet.read_last_check(state.cluster_id))
+    summary = format_summary(cluster)
+    members = keep_confirmed_members(state).verified_nodes.values()
+    nodes = sorted(members, key=lambda node: node.name)
+    return {
+        "outcome": "ok",
+        **summary,
+        "version": state.version,
+        "nodes": [_format_node(cluster, node) for node in nodes if cluster.addresses],
+        "fallback": _format_fallback(cluster),
+        "message": cluster.message,
+    }
+
+
+def get_history(deps: Dependencies, payload: Payload) -> dict[str, Any]:
+    """Return a cluster's latest moves, problems and operator actions, newest first.
+
+    Request fields:
+        limit: The maximum number of entries to return.
+        next_token: The `next_token` of the previous response, to continue with older entries.
+
+    Returns:
+        `outcome` ("ok"), `cluster`, `entries` and `message`. `message` repeats the newest entry.
+        In each entry, `rule` names the cause, which is either a rule's ID or an operator's action.
+        `facts` has the information from the entry's message as separate fields, for scripts.
+        `next_token` is None if there are no older entries.
+    """
+    limit, start = payload.fields["limit"], payload.fields.get("next_token", "")
+    # A new entry is first saved in `state.outbox` and later moved to the history, so both must be
+    # read. If the history were read first, an entry that moved between the two reads would be in
+    # neither result. Therefore, read the state first.
+    state = load_cluster(deps.arbiter.store, payload)
+    try:
+        # The extra entry, if it exists, is the first entry of the next page.
+        stored = deps.fleet.read_history(state.cluster_id, limit + 1, start)
+    except StoreError as error:
+        raise UnavailableError(f"cannot read the history: {error}") from error
+    # An entry is removed from the outbox only after it was copied, so it can be in both places.
+    merged = {entry.position: entry for entry in (*state.outbox, *stored)}
+    positions = sorted((key for key in merged if not start or key <= start), reverse=True)
+    entries = [merged[position] for position in positions[:limit]]
+    messages = (f"{format_time(entry.at_ms)}: {entry.message}" for entry in entries)
+    return {
+        "outcome": "ok",
+        "cluster": state.cluster_id,
+        "entries": [
+            {
+                "at": format_timestamp(entry.at_ms),
+                "resource": entry.resource,
+                "term": entry.term,
+                "kind": entry.kind,
+                "rule": entry.rule,
+                "facts": entry.facts.to_json(),
+                "message": entry.message,
+            }
+            for entry in entries
+        ],
+        "next_token": positions[limit] if len(positions) > limit else None,
+        "message": next(messages, f"{state.cluster_id} has no history yet"),
+    }
+
+
+def run_doctor(deps: Dependencies, payload: Payload) -> dict[str, Any]:
+    """Diagnose one cluster by checking its current tags, routes and permissions in EC2.
+
+    The result of the dry runs is stored, so that `status` and the alerts agree with it. For a
+    reader, or if EC2 does not respond, the stored results are shown instead.
+
+    Returns:
+        `outcome`, `message`, and `cluster`, `severity` and `problems` as in the `status` action.
+        `checks` lists what else was examined, with the fields `check` (a name), `ok` and `message`.
+        The outcome is "problems" if there is a problem or a failed check, and "ok" otherwise.
+        `warnings` is about the recipients of alerts, and does not affect the outcome.
+    """
+    state = load_cluster(deps.arbiter.store, payload)
+    result = deps.fleet.read_last_check(state.cluster_id)
+    subscriptions = deps.check_subscriptions()
+    if deps.ec2:
+        result, scan, checks = _check_ec2(deps, deps.ec2, state, result)
+        has_failed = any(name == "ec2" for name, _, _ in checks)
+        dry_run = "" if has_failed else "the EC2 dry run succeeded"
+    else:
+        note = "These are the stored results of the EC2 checks. Only an operator can repeat them."
+        scan, checks = TagScan(), [("ec2", True, note)]
+        dry_run = _describe_stored_dry_run(state, result, deps.arbiter.clock())
+    cluster = deps.checker.check_cluster(state, result)
+    join_command = build_command(state.cluster_id, "join", deps.cli_options)
+    # This check ends with a command, so no other failure may follow it in `message`.
+    checks += _check_node_tags(state, result, join_command)
+    checks += _list_passed_checks(cluster, state, dry_run)
+    checks += _check_stack_tags(scan.for_cluster(state).addresses, join_command)
+    failures = [problem.full_message for problem in cluster.problems]
+    failures += [message for _, ok, message in checks if not ok]
+    return {
+        "outcome": "problems" if failures else "ok",
+        **{name: format_summary(cluster)[name] for name in ("cluster", "severity", "problems")},
+        "checks": [{"check": name, "ok": ok, "message": message} for name, ok, message in checks],
+        "warnings": list(subscriptions),
+        "message": " ".join(failures) or cluster.message,
+    }
+
+
+# Helpers for `list`, `status` and `history`
+
+
+def format_summary(cluster: ClusterHealth) -> dict[str, Any]:
+    """Return the fields that both `list` and `status` report for a cluster.
+
+    `severity` is the severity of the worst problem, or None if there are no problems.
+    `instances` lists all registered instances, including unverified ones. An instance's `zone` is
+    None if unknown.
+    """
+    nodes = cluster.state.nodes.values() if cluster.state else ()
+    needs_only_setup = {problem.kind for problem in cluster.problems} == {"setup"}
+    return {
+        "cluster": cluster.cluster_id,
+        "severity": cluster.severity,
+        "state": "not_set_up" if needs_only_setup else STATE_BY_SEVERITY[cluster.severity],
+        "problems": [problem.to_json() for problem in cluster.problems],
+        "instances": [
+            {"node": node.name, "instance": node.instance_id, "zone": node.zone or None}
+            for node in nodes
+        ],
+        "addresses": [_format_address(cluster, health) for health in cluster.addresses],
+    }
+
+
+def _format_list_entry(cluster: ClusterHealth) -> dict[str, Any]:
+    """Return a cluster's summary and its node count."""
+    node_count = len(cluster.state.verified_nodes) if cluster.state else 0
+    return {**format_summary(cluster), "nodes": node_count}
+
+
+def _format_address(cluster: ClusterHealth, health: AddressHealth) -> dict[str, Any]:
+    """Return the status of one floating IP as response fields.
+
+    These fields need an explanation:
+
+    - `private_ip_index`: Which private IP of a node an Elastic IP maps to. None for an overlay IP.
+    - `since`: The time of the last grant or completed move, or None if there has been neither.
+    - `down_since_ms`: When the current outage began, or None if there is none.
+    - `state`: The health of the IP, which is "ok", "at_risk" or "down".
+    - `serving`: Whether the whole service runs on the node that has the IP: "yes", "no", "unknown".
+    - `service`: The names of the service's resources, as far as they are known.
+    - `failover`: Whether a standby node could run the service and get the IP, as "yes", "no" or
+      "unknown". This does not cover quorum and fencing after a failure of the active node.
+    - `phase`: "moving" until EC2 confirms a move, and "settled" otherwise.
+    - `granted_by`: The ID of the rule that made the current grant.
+    - `now`: The decision that the rules would make if they were evaluated now.
+    """
+    context, address = health.context, health.context.address
+    decision = decide(context.state, address.resource, context.policy, context.now_ms)
+    since_ms = address.changed_at_ms or None
+    state_if_up = "ok" if health.failover == health.serving == "yes" else "at_risk"
+    ip = address.floating_ip
+    return {
+        "resource": address.resource,
+        "address": address.ip,
+        "private_ip_index": ip.private_ip_index if isinstance(ip, ElasticIp) else None,
+        "active_node": context.holder.name if context.holder else None,
+        "active_instance": address.holder,
+        "since": format_timestamp(since_ms) if since_ms else None,
+        "since_ms": since_ms,
+        "down_since_ms": cluster.get_outage_start(health),
+        "state": "down" if health.outage else state_if_up,
+        "serving": health.serving,
+        "service": list(health.service_resources),
+        "failover": health.failover,
+        "term": address.term,
+        "phase": address.phase.value,
+        "granted_by": address.rule,
+        "request": _format_request(context),
+        "split_brain": address.split_brain_claimant is not None,
+        "now": {"rule": decision.rule, "message": decision.message},
+    }
+
+
+def _format_fallback(cluster: ClusterHealth) -> dict[str, Any]:
+    """Return the state of the cluster's fallback and its last reported move as response fields."""
+    fallback, last_move = cluster.fallback, None
+    if node := fallback.last_mover:
+        at = format_timestamp(fallback.moved_at_ms)
+        last_move = {"node": node.name, "instance": node.instance_id, "at": at}
+    return {"state": fallback.state, "message": fallback.message, "last_move": last_move}
+
+
+def _format_request(context: RuleContext) -> dict[str, Any] | None:
+    """Return the IP's pending failover request as response fields, or None if there is none."""
+    # IPs that move together share one failover request, which is stored on `request_address`.
+    request = context.request_address.request
+    if request is None:
+        return None
+    return {
+        "id": request.id,
+        "target": context.node_name(request.target),
+        "force": request.force,
+        "issued": format_timestamp(request.issued_at_ms),
+        "until": format_timestamp(request.until_ms),
+    }
+
+
+def _format_node(cluster: ClusterHealth, node: Node) -> dict[str, Any]:
+    """Return a node's identity and the contents of its latest report as response fields.
+
+    These fields need an explanation:
+
+    - `role`: Text for display; see `AddressHealth.describe_role`.
+    - `service`: Text for display; see `ClusterHealth.describe_service_on`.
+    - `addresses`: The floating IPs that are on the node.
+    - `interface`: The network interface that receives the floating IPs.
+    - `displaced_elastic_ips`: The Elastic IPs that the node would lose by receiving the cluster's
+      floating IPs. A private IP can have only one Elastic IP, so a floating IP replaces any other.
+    - `private_ips`: The node's private IP for each Elastic IP that has one, by resource name.
+    - `report`: The ID of the latest report, as "incarnation.seq". The incarnation numbers the runs
+      of the node's agent, and `seq` numbers the reports of one run. If the node has never reported,
+      `report` is None and the fields below are omitted.
+    - `silent`: True if the node is unreachable. It is unrelated to the silencing of alerts.
+    - `suspects`: The peers that the node has lost contact with.
+    - `failing`: Why Pacemaker considers the node unhealthy.
+    - `ec2`: The instance state in EC2's last event, such as "stopped". None if there was no event.
+    """
+    # The fields that need a context do not depend on its IP, so any IP will do.
+    context, report = cluster.addresses[0].context, node.report
+    addresses = context.state.addresses.values()
+    displaced = {node.displaced_elastic_ip(address.floating_ip) for address in addresses}
+    identity = {
+        "node": node.name,
+        "instance": node.instance_id,
+        "role": cluster.describe_role(node),
+        "service": cluster.describe_service_on(node),
+        "addresses": [health.context.address.ip for health in cluster.list_addresses_on(node)],
+        "zone": node.zone or None,
+        "interface": node.interface_id,
+        "displaced_elastic_ips": sorted(ip for ip in displaced if ip),
+        "private_ips": {
+            address.resource: ip
+            for address in addresses
+            if isinstance(address.floating_ip, ElasticIp)
+            if (ip := node.chosen_private_ip(address.floating_ip.private_ip_index))
+        },
+    }
+    if report is None:
+        return {**identity, "report": None}
+    return {
+        **identity,
+        "report": f"{report.incarnation}.{report.seq}",
+        "agent_version": report.agent_version or None,
+        "report_age_ms": max(0, context.now_ms - report.sent_at_ms),
+        "silent": unreachable_reason(context, node) is not None,
+        "pacemaker": report.pacemaker_state,
+        "has_fallback": report.has_fallback,
+        "quorate": report.quorate,
+        "members": list(report.members),
+        "suspects": sorted(report.suspects),
+        "resources": {name: resource.state for name, resource in report.resources.items()},
+        "failing": list(report.health_failures),
+        "ec2": node.ec2_event.state if node.ec2_event else None,
+    }
+
+
+# Helpers for `doctor`
+
+
+def _check_ec2(
+    deps: Dependencies, ec2: Ec2Reader, state: ClusterState, result: CheckResult
+) -> tuple[CheckResult, TagScan, list[Check]]:
+    """Repeat the reconciler's checks and dry runs, and check the routes.
+
+    Returns:
+        The updated copy of `result`, the tagged floating IPs, and the checks for the response.
+        After an EC2 error, the parts of `result` that were not checked yet keep their values.
+    """
+    clock, scan = deps.arbiter.clock, TagScan()
+    until_ms = clock() + DRY_RUN_CUTOFF_MS
+    try:
+        scan = ec2.scan_tags()
+        findings = find_ec2_faults(state, scan, deps.arbiter.policy, clock())
+        result = replace(result, tag_errors=_find_tag_errors(state, scan), ec2=findings)
+        new_dry_runs = dry_runs.make_dry_runs(
+            ec2.providers, state, result, clock(), has_time=lambda: clock() <= until_ms
+        )
+        result = replace(result, dry_runs=new_dry_runs)
+        with suppress(StoreError):  # The operator still needs the diagnosis.
+            deps.fleet.save_dry_runs(state.cluster_id, new_dry_runs)
+        routes = ec2.check_reachability(state.cluster_id)
+    except Ec2Error as error:
+        return result, scan, [("ec2", False, f"Some EC2 checks did not complete: {error.code}.")]
+    return result, scan, [("routes", ok, message) for message, ok in routes]
+
+
+def _find_tag_errors(state: ClusterState, scan: TagScan) -> tuple[str, ...]:
+    try:
+        return plan_sync(state, scan.for_cluster(state).addresses).tag_errors
+    except ReportRejected as error:
+        # Two floating IPs have conflicting tags, so no tag can be applied. Report that conflict.
+        return (str(error),)
+
+
+def _describe_stored_dry_run(state: ClusterState, result: CheckResult, now_ms: int) -> str:
+    """Return the phrase about the dry run of a standby node that has no dry-run error."""
+    if not dry_runs.is_current(state, result):
+        return "the EC2 dry run is still pending"
+    return f"the EC2 dry run succeeded {format_age(now_ms - result.dry_runs.at_ms)}"
+
+
+def _check_node_tags(
+    state: ClusterState, result: CheckResult, join_command: str
+) -> Iterator[Check]:
+    """Yield a failed check if IAM denied a dry run, which suggests that a node lacks a tag.
+
+    The arbiter's IAM policy allows moves only to instances and network interfaces that have the
+    cluster's tag. The arbiter does not see an interface's tags, because EC2 omits them when it
+    describes an instance. A denied dry run is therefore the only sign that the tag is missing.
+    """
+    errors = [error for codes in result.dry_runs.errors.values() for error in codes.items()]
+    denied_ids = {instance_id for instance_id, code in errors if code == UNAUTHORIZED}
+    nodes = [node for node in state.nodes.values() if node.instance_id in denied_ids]
+    if nodes:
+        names = join_names(
+            f"{node.name} ({node.instance_id}, {node.interface_id})" for node in nodes
+        )
+        yield "tags", False, f"The {TAG_CLUSTER} tag may be missing on {names}. Run: {join_command}"
+
+
+def _check_stack_tags(tagged: Iterable[Address], join_command: str) -> Iterator[Check]:
+    """Yield a passed check with advice for each floating IP whose tags name no stack."""
+    for address in tagged:
+        if TAG_STACK in address.absent_tags:
+            risk = f"A second stack could take {address.ip}, which has no {TAG_STACK} tag."
+            yield "stack", True, f"{risk} Run: {join_command}"
+
+
+def _list_passed_checks(
+    cluster: ClusterHealth, state: ClusterState, dry_run: str
+) -> Iterator[Check]:
+    """Yield the checks that passed, so that the operator can see what `doctor` examined.
+
+    Args:
+        cluster: The cluster's problems and the health of its floating IPs.
+        state: The cluster's state.
+        dry_run: A phrase about the dry runs. If it is "" because EC2 failed, the checks of the
+            standby nodes are omitted.
+    """
+    for health in cluster.addresses:
+        holder, label = health.context.holder, history.describe_address(health.context.address)
+        if holder and holder is find_node_with_ip(health.context) and health.serving == "yes":
+            names = join_names(health.service_resources)
+            yield "address", True, f"{holder.name} has {label} and runs {names}."
+        if health.failover != "no" and dry_run:
+            yield from _list_standby_checks(cluster, health, dry_run)
+    if cluster.addresses and not cluster.problems:
+        limit = "Quorum and fencing after a failure of the active node were not checked."
+        yield (
+            "takeover",
+            True,
+            f"{limit} To check their settings, run on a node: sudo eip-agent doctor",
+        )
+    if cluster.fallback.state in ("ready", "none"):
+        yield "fallback", True, cluster.fallback.message
+    verified = "Membership is verified, so a clone of a node cannot get an address."
+    unverified = "Membership is not verified yet, so any tagged instance can get an address."
+    yield "members", True, verified if state.membership.members else unverified
+
+
+def _list_standby_checks(
+    cluster: ClusterHealth, health: AddressHealth, dry_run: str
+) -> Iterator[Check]:
+    """Yield a passed check for each standby node that is ready, or is excluded on purpose."""
+    label = history.describe_address(health.context.address)
+    for node in list_standby_nodes(health.context):
+        exclusion = health.readiness.node_reasons.get(node.instance_id)
+        if not exclusion:
+            could_run = get_reported_resource(health.context, node).could_run
+            ability = "could run the service and get" if could_run else "could get"
+            yield "standby", True, f"{node.name} {ability} {label}: {dry_run}."
+        elif not cluster.problems:  # Otherwise, the exclusion might be the cause of a problem.
+            yield "standby", True, f"{node.name} {exclusion}."

@@ -1,0 +1,676 @@
+"""Find and move overlay IPs by reading and changing VPC route tables.
+
+An overlay IP is a private address outside the VPC's CIDR range. Clients reach it because route
+tables have a route from that address to the network interface of the cluster's active node. The
+route's destination is a /32, a /128, or a prefix list of such addresses.
+
+Operators declare an overlay IP with a tag on each route table. The tag's key contains the
+destination. The tag's value contains the cluster ID, followed by any options. (For an Elastic IP,
+each option is a separate tag.) For example:
+
+    eip-arbiter:route:10.99.0.10/32 = web resource=vip
+
+The arbiter changes only routes that are declared by such a tag. EC2 cannot change several tables in
+one call, so a move makes one call per table and is complete when all calls have succeeded.
+
+`RouteProvider` has the same interface as the provider for Elastic IPs, so it uses the same terms:
+the "association" of an overlay IP is the target of the routes.
+"""
+
+from __future__ import annotations
+
+import re
+import tempfile
+import time
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from concurrent.futures import Executor, ThreadPoolExecutor
+from dataclasses import dataclass, field, replace
+from ipaddress import ip_address, ip_network
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import boto3
+from botocore.config import Config
+from botocore.session import Session
+from eip_contract.state import OverlayIp
+
+from eip_arbiter.aws.clients import call_dry_run, call_once, call_paginated, call_with_reconnect
+from eip_arbiter.aws.tags import (
+    DEFAULT_RESOURCE,
+    INVALID_NAME,
+    list_absent_tags,
+    read_name,
+    tags_to_dict,
+    validate_address_tags,
+    validate_stack_tag,
+)
+from eip_arbiter.config import EC2_CALL_MS, EC2_CONNECT_SECONDS, EC2_READ_SECONDS
+from eip_arbiter.decision.models import Address, build_location_id
+from eip_arbiter.ports import (
+    DEADLINE_TOO_NEAR,
+    ROUTES_NOT_CHANGED,
+    TAG_RESOURCE,
+    TAG_STACK,
+    Association,
+    Ec2Error,
+    FailureKind,
+    TaggedAddresses,
+)
+
+if TYPE_CHECKING:
+    from mypy_boto3_ec2 import EC2Client
+    from mypy_boto3_ec2.type_defs import RouteTableTypeDef, RouteTypeDef
+
+TAG_ROUTES = "eip-arbiter:routes"
+"""The tag that permits the arbiter to change a table's routes. Its value is ignored.
+
+The keys of the tags that declare overlay IPs vary with the destination. An IAM policy cannot match
+such keys, so the policy checks this fixed key instead.
+"""
+ROUTE_TAG_PREFIX = "eip-arbiter:route:"
+"""The start of the tag key that declares an overlay IP. The route's destination follows."""
+MAX_PARALLEL_CALLS = 50
+"""The most tables to change in parallel. EC2 allows an account a burst of this many calls."""
+MISSING_ROUTE_CODES = ("InvalidParameterValue", "InvalidRoute.NotFound")
+"""The error codes of ReplaceRoute for a missing route. The first code also has other causes."""
+
+_MAX_FILTER_VALUES = 200
+"""The most filter values that EC2 accepts in one Describe call."""
+_OPTION_KEYS = (TAG_RESOURCE, TAG_STACK)
+"""The Elastic IP tags that are also valid as options in a route tag."""
+_DESTINATION_KEYS = ("DestinationCidrBlock", "DestinationIpv6CidrBlock", "DestinationPrefixListId")
+"""The fields in which EC2 can return a route's destination."""
+_STS_CONFIG = Config(connect_timeout=0.5, read_timeout=1, retries={"total_max_attempts": 1})
+"""Short timeouts and no retries, so that a move does not wait for an unresponsive STS.
+
+botocore calls STS to refresh the credentials of an assumed role. It does so long before they
+expire, so the old credentials still work if a refresh fails.
+"""
+_PROFILE_TEMPLATE = """\
+[profile routes]
+role_arn = {role_arn}
+role_session_name = eip-arbiter
+credential_source = Environment
+sts_regional_endpoints = regional
+"""
+"""An AWS config file. Its profile uses the Lambda function's credentials to assume a role."""
+
+Ec2ClientFactory = Callable[[Config], "EC2Client"]
+"""A function that creates an EC2 client with the given botocore configuration."""
+
+
+@dataclass(frozen=True, slots=True)
+class RouteTag:
+    """The parsed value of a route table tag that declares an overlay IP.
+
+    Attributes:
+        cluster: The ID of the cluster that the overlay IP belongs to.
+        options: The options, keyed like the tags of an Elastic IP. For example, `resource=vip`
+            is stored as `{"eip-arbiter:resource": "vip"}`.
+    """
+
+    cluster: str
+    options: Mapping[str, str] = field(default_factory=dict)
+
+    @classmethod
+    def parse(cls, value: str) -> RouteTag:
+        """Parse a tag value of the form `CLUSTER [NAME=VALUE ...]`."""
+        cluster, *options = value.split()
+        pairs = (option.partition("=") for option in options)
+        settings = {f"eip-arbiter:{read_name(name)}": setting for name, _, setting in pairs}
+        return cls(read_name(cluster), settings)
+
+    @property
+    def resource(self) -> str:
+        """Return the name of the overlay IP's Pacemaker resource."""
+        return self.options.get(TAG_RESOURCE) or DEFAULT_RESOURCE
+
+    def validate(self, destination: str) -> str:
+        """Describe the errors in the tag's destination and options, or return "" if there are none.
+
+        No defaults replace invalid values, because the arbiter does not apply an invalid tag.
+        """
+        errors = []
+        if not _is_movable_destination(destination):
+            errors.append("the destination must be a /32, a /128 or a prefix list")
+        if unknown := [key for key in self.options if key not in _OPTION_KEYS]:
+            # Name the first unknown option, without the "eip-arbiter:" prefix that `parse` added.
+            errors.append(f"the route tag has the unknown option {unknown[0].rpartition(':')[2]}")
+        errors.append(validate_address_tags(self.options))
+        return "; ".join(filter(None, errors))
+
+
+@dataclass(frozen=True, slots=True)
+class TaggedOverlayIp:
+    """An overlay IP together with EC2's current description of its route tables.
+
+    Attributes:
+        overlay: The overlay IP's table IDs, destination and cluster.
+        tables: The DescribeRouteTables entries of the tables that declare the overlay IP.
+        tags: The tag that declares the overlay IP in each table, in the order of `tables`.
+    """
+
+    overlay: OverlayIp
+    tables: tuple[RouteTableTypeDef, ...]
+    tags: tuple[RouteTag, ...]
+
+    @property
+    def vpc_id(self) -> str:
+        """Return the ID of the VPC that contains the tables."""
+        return self.tables[0].get("VpcId", "")
+
+    def validate(self) -> str:
+        """Describe why the overlay IP's declaration is invalid, or return "" if it is valid."""
+        destination = self.overlay.destination
+        if any(tag != self.tags[0] for tag in self.tags):
+            return f"the route tables have different values for tag {ROUTE_TAG_PREFIX}{destination}"
+        tag_errors = self.tags[0].validate(destination)
+        return tag_errors or _validate_outside_vpc(destination, self.tables[0])
+
+    def to_address(self, prefix_list_error: str = "", stack: str = "") -> Address:
+        """Convert the overlay IP to the `Address` record that the arbiter uses for any floating IP.
+
+        Args:
+            prefix_list_error: Why the destination's prefix list is invalid. It is "" if the list is
+                valid or the destination is not a prefix list.
+            stack: The name of this CloudFormation stack, to compare with the tag's `stack` option.
+        """
+        tag = self.tags[0]
+        association = _build_association(self.overlay, self.tables)
+        if all(_is_blackhole(table, self.overlay) for table in self.tables):
+            # Every route has a stopped or deleted target, such as the interface of a terminated
+            # node. That interface might belong to no current node, so the IP would appear to be in
+            # use outside the cluster. Treat the IP as unassociated instead.
+            association = None
+        error = self.validate() or prefix_list_error or validate_stack_tag(tag.options, stack)
+        return Address(
+            resource=tag.resource,
+            floating_ip=self.overlay,
+            ip=self.overlay.destination.partition("/")[0],
+            tag_errors=error,
+            absent_tags=list_absent_tags(tag.options),
+            association_id=association.association_id if association else None,
+            interface_id=association.interface_id if association else None,
+        )
+
+    def describe_untagged_routes(self, vpc_tables: Iterable[RouteTableTypeDef]) -> Iterator[str]:
+        """Yield a message for each table of the VPC whose route to the IP would not be moved."""
+        destination = self.overlay.destination
+        for table in vpc_tables:
+            missing = [] if TAG_ROUTES in tags_to_dict(table.get("Tags", [])) else [TAG_ROUTES]
+            if destination not in parse_route_tags(table):
+                missing.append(ROUTE_TAG_PREFIX + destination)
+            if _find_route(table, destination):
+                subject = f"{table['RouteTableId']} has a route to {destination}"
+                yield from (f"{subject}, but no {key} tag" for key in missing)
+
+    def check_reachability(self, vpc_tables: Collection[RouteTableTypeDef]) -> tuple[str, bool]:
+        """Check which subnets can reach the IP, and return (message, is_ok).
+
+        The message describes the finding. `is_ok` is False if the finding is an error.
+        `vpc_tables` are all route tables of the IP's VPC, including the untagged tables.
+        """
+        ip = self.overlay.destination.partition("/")[0]
+        in_use = {table["RouteTableId"] for table in vpc_tables if table.get("Associations")}
+        tagged = set(self.overlay.route_table_ids)
+        if not in_use & tagged:
+            return f"{ip} is unreachable because no subnet uses {', '.join(sorted(tagged))}", False
+        if blackholes := ", ".join(
+            table["RouteTableId"] for table in self.tables if _is_blackhole(table, self.overlay)
+        ):
+            return f"the route to {ip} in {blackholes} targets a stopped or terminated node", False
+        if unmanaged := ", ".join(
+            table["RouteTableId"]
+            for table in vpc_tables
+            if table["RouteTableId"] not in tagged and _find_route(table, self.overlay.destination)
+        ):
+            return f"the route to {ip} in {unmanaged} has no route tag and will not be moved", False
+        # Subnets that use an untagged table cannot reach the IP. That is not an error, because the
+        # operator might have excluded those subnets on purpose.
+        if untagged := ", ".join(sorted(in_use - tagged)):
+            return f"subnets that use {untagged} (not tagged for {ip}) cannot reach that IP", True
+        return f"all subnets of the VPC can reach {ip}", True
+
+
+class RouteProvider:
+    """The `ec2.AddressProvider` for overlay IPs. A move takes at most `config.EC2_CALL_MS`."""
+
+    def __init__(
+        self,
+        client: EC2Client,
+        read_client: EC2Client,
+        *,
+        stack: str = "",
+        monotonic: Callable[[], float] = time.monotonic,
+        sleep: Callable[[float], None] = time.sleep,
+        new_pool: Callable[[int], Executor] = ThreadPoolExecutor,
+    ) -> None:
+        """Initialize the provider.
+
+        Args:
+            client: The client for route changes and tag scans.
+            read_client: The client that reads route tables during a move. It has the short timeouts
+                of `clients.EC2_ROUTE_READ_CONFIG`, so that a slow read barely delays the move.
+            stack: The name of this CloudFormation stack.
+            monotonic: A clock that returns seconds. The simulation tests replace `monotonic`,
+                `sleep` and `new_pool` to run in virtual time.
+            sleep: A function that waits for the given number of seconds.
+            new_pool: A function that creates an executor with the given number of workers.
+        """
+        self._monotonic, self._sleep, self._new_pool = monotonic, sleep, new_pool
+        self._client, self._read_client, self._stack = client, read_client, stack
+
+    def associate(
+        self,
+        overlay: OverlayIp,
+        interface_id: str,
+        private_ip: str,  # noqa: ARG002 - a route targets an interface, not a private IP
+        instance_id: str = "",  # noqa: ARG002 - a route change needs no permission on the instance
+        *,
+        allow_reassociation: bool = True,  # noqa: ARG002 - a route always has a previous target
+        trust_describe: bool = False,
+    ) -> str:
+        """Point the overlay IP's route in every table to the interface; return an association ID.
+
+        The move is complete once EC2 has accepted the change for each table. This method does not
+        wait for DescribeRouteTables to show the changes, because its results can be stale. For the
+        same reason, a table that already appears to be correct is changed anyway, unless the caller
+        sets `trust_describe`.
+
+        Raises:
+            Ec2Error: A table no longer declares the IP, time ran out, or some changes failed. If
+                changes failed, the message lists their tables. All other tables have the new route.
+        """
+        deadline = self._monotonic() + (EC2_CALL_MS / 1000)
+        try:
+            outdated_ids = self._find_outdated_tables(overlay, interface_id)
+            table_ids = outdated_ids if trust_describe else overlay.route_table_ids
+            may_create = True
+        except Ec2Error as error:
+            if error.is_permanent:
+                raise Ec2Error(ROUTES_NOT_CHANGED, str(error), FailureKind.REJECTED) from error
+            # The read failed temporarily, so it is unknown whether the tables still declare the IP.
+            # Replace the route in every table, which is harmless. Do not create missing routes,
+            # because an operator might have removed a route and its tag on purpose.
+            table_ids = overlay.route_table_ids
+            may_create = False
+        if table_ids:
+            self._update_tables(overlay, table_ids, interface_id, deadline, may_create)
+        return interface_id
+
+    def disassociate(self, association_id: str) -> None:
+        """Do nothing, because a move replaces each route in one call and never deletes a route."""
+
+    def locate(self, overlay: OverlayIp, after_ms: int = 0) -> Association | None:
+        """Wait `after_ms`, then return the target of the IP's routes, or None if it has no routes.
+
+        The result might not reflect a recent move, because EC2 is eventually consistent.
+        """
+        self._sleep(after_ms / 1000)
+        return _build_association(overlay, self._read_tables(overlay))
+
+    def dry_run(self, overlay: OverlayIp, interface_id: str, *_unused: str) -> str | None:
+        """Make a ReplaceRoute dry run for each table in parallel.
+
+        Returns:
+            None if EC2 would accept all changes. Otherwise, the first refusal in the form
+            "ERROR_CODE (TABLE_ID)". A refusal is returned even if another dry run got no response.
+
+        Raises:
+            Ec2Error: No dry run was refused, but at least one was throttled or got no response.
+        """
+        inconclusive: list[Ec2Error] = []
+
+        def check_table(table_id: str) -> str | None:
+            """Return EC2's refusal for one table, or None if there was no refusal."""
+            request = overlay.build_request(table_id, interface_id)
+            try:
+                code = call_dry_run(self._client.replace_route, **request)
+            except Ec2Error as error:
+                inconclusive.append(error)
+                return None
+            # `code` is None if EC2 would accept the change.
+            return code and f"{code} ({table_id})"
+
+        with self._new_pool(min(len(overlay.route_table_ids), MAX_PARALLEL_CALLS)) as pool:
+            refusals = [
+                refusal for refusal in pool.map(check_table, overlay.route_table_ids) if refusal
+            ]
+        if inconclusive and not refusals:
+            raise inconclusive[0]
+        return refusals[0] if refusals else None
+
+    def describe_tagged(self, cluster_id: str | None = None) -> dict[str, TaggedAddresses]:
+        """Return declared overlay IPs by cluster ID, for one cluster or (with None) for all."""
+        clusters: dict[str, TaggedAddresses] = {}
+        overlay_ips = self._list_overlay_ips(cluster_id)
+        # Only the health checks ask for all clusters. A node's registration must not wait for this.
+        vpc_tables = self._read_vpc_tables(overlay_ips) if cluster_id is None else {}
+        for tagged in overlay_ips:
+            overlay = tagged.overlay
+            prefix_list_error = self._validate_prefix_list(overlay.destination)
+            address = tagged.to_address(prefix_list_error, self._stack)
+            untagged = tagged.describe_untagged_routes(vpc_tables.get(tagged.vpc_id, ()))
+            existing = clusters.get(overlay.cluster_id, TaggedAddresses())
+            clusters[overlay.cluster_id] = TaggedAddresses(
+                (*existing.addresses, replace(address, untagged_routes=tuple(untagged))),
+                {**existing.associations, overlay.id: _build_association(overlay, tagged.tables)},
+            )
+        return clusters
+
+    def check_reachability(self, cluster_id: str) -> list[tuple[str, bool]]:
+        """Check which subnets can reach each overlay IP. Return a (message, is_ok) pair per IP."""
+        overlay_ips = self._list_overlay_ips(cluster_id)
+        vpc_tables = self._read_vpc_tables(overlay_ips)
+        return [ip.check_reachability(vpc_tables[ip.vpc_id]) for ip in overlay_ips]
+
+    def _read_vpc_tables(
+        self, ips: Iterable[TaggedOverlayIp]
+    ) -> dict[str, list[RouteTableTypeDef]]:
+        """Return all route tables of the overlay IPs' VPCs, tagged or not, by VPC ID."""
+        vpc_ids = sorted({ip.vpc_id for ip in ips})
+        by_vpc: dict[str, list[RouteTableTypeDef]] = {vpc_id: [] for vpc_id in vpc_ids}
+        for start in range(0, len(vpc_ids), _MAX_FILTER_VALUES):
+            batch = vpc_ids[start : start + _MAX_FILTER_VALUES]
+            for table in _describe_tables(self._client, "vpc-id", *batch):
+                by_vpc[table.get("VpcId", "")].append(table)
+        return by_vpc
+
+    def _list_overlay_ips(self, cluster_id: str | None) -> list[TaggedOverlayIp]:
+        """Read the tagged tables; return the overlay IPs of one cluster or (with None) of all."""
+        tables = _describe_tables(self._client, "tag-key", TAG_ROUTES)
+        return [
+            ip for ip in find_overlay_ips(tables) if cluster_id in (None, ip.overlay.cluster_id)
+        ]
+
+    def _read_tables(self, overlay: OverlayIp) -> list[RouteTableTypeDef]:
+        """Read an overlay IP's route tables from EC2 with a short timeout."""
+        return _describe_tables(self._read_client, "route-table-id", *overlay.route_table_ids)
+
+    def _validate_prefix_list(self, destination: str) -> str:
+        """Describe why a prefix list is invalid. Return "" for a valid list or for a CIDR block.
+
+        Raises:
+            Ec2Error: Reading the list failed with a temporary error.
+        """
+        if not destination.startswith("pl-"):
+            return ""
+        try:
+            get_entries = self._client.get_managed_prefix_list_entries
+            response = call_with_reconnect(get_entries, PrefixListId=destination)
+        except Ec2Error as error:
+            if not error.is_permanent:
+                raise
+            return f"the prefix list cannot be read: {error.code}"
+        for entry in response.get("Entries", []):
+            if not _is_movable_destination(entry["Cidr"]):
+                return f"prefix list entry {entry['Cidr']} is not a single address"
+        return ""
+
+    def _find_outdated_tables(self, overlay: OverlayIp, interface_id: str) -> tuple[str, ...]:
+        """Return the IDs of the tables whose route is missing or does not target the interface.
+
+        Raises:
+            Ec2Error: A table no longer declares the overlay IP, or the tables could not be read.
+        """
+        tables = {table["RouteTableId"]: table for table in self._read_tables(overlay)}
+        if undeclared := ", ".join(
+            table_id
+            for table_id in overlay.route_table_ids
+            if table_id not in tables or not _is_declared(tables[table_id], overlay, self._stack)
+        ):
+            tag = f"{ROUTE_TAG_PREFIX}{overlay.destination}={overlay.cluster_id}"
+            message = f"tag {tag} is missing or names another stack on {undeclared}"
+            raise Ec2Error(ROUTES_NOT_CHANGED, message, FailureKind.REJECTED)
+        targets = _get_targets(tables.values(), overlay.destination)
+        return tuple(
+            table_id for table_id in overlay.route_table_ids if targets[table_id] != interface_id
+        )
+
+    def _update_tables(
+        self,
+        overlay: OverlayIp,
+        table_ids: Collection[str],
+        interface_id: str,
+        deadline: float,
+        may_create: bool,
+    ) -> None:
+        """Run `_update_route` for the given tables in parallel.
+
+        Raises:
+            Ec2Error: Too little time is left before `deadline`, or at least one update failed.
+        """
+        if not self._has_time_for_call(deadline):
+            # A call that starts now might end after the deadline. By then, another Lambda
+            # invocation might have taken over the move, and a late call could undo its changes.
+            # The move of an Elastic IP is preceded by the same check.
+            message = "no time is left to change the routes after reading the route tables"
+            raise Ec2Error(DEADLINE_TOO_NEAR, message, FailureKind.NOT_SENT)
+
+        def update(table_id: str) -> Ec2Error | None:
+            return self._update_route(overlay, table_id, interface_id, deadline, may_create)
+
+        with self._new_pool(min(len(table_ids), MAX_PARALLEL_CALLS)) as pool:
+            results = zip(table_ids, pool.map(update, table_ids), strict=True)
+            errors = {table_id: error for table_id, error in results if error}
+        if errors:
+            raise _combine_errors(overlay, errors)
+
+    def _update_route(
+        self,
+        overlay: OverlayIp,
+        table_id: str,
+        interface_id: str,
+        deadline: float,
+        may_create: bool,
+    ) -> Ec2Error | None:
+        """Point one table's route to the interface. Return the error, or None on success.
+
+        A missing route is created if `may_create` is True and a second call can finish before
+        `deadline`, which is a monotonic time in seconds.
+        """
+        request = overlay.build_request(table_id, interface_id)
+        try:
+            call_with_reconnect(
+                self._client.replace_route, lambda: self._has_time_for_call(deadline), **request
+            )
+        except Ec2Error as error:
+            is_missing = error.code in MISSING_ROUTE_CODES
+            if not (is_missing and may_create and self._has_time_for_call(deadline)):
+                return error
+            try:
+                call_once(self._client.create_route, **request)
+            except Ec2Error as create_error:
+                return create_error
+        return None
+
+    def _has_time_for_call(self, deadline: float) -> bool:
+        """Return True if an EC2 call that starts now would finish or time out by `deadline`."""
+        return self._monotonic() + EC2_CONNECT_SECONDS + EC2_READ_SECONDS <= deadline
+
+
+def build_client_factory(role_arn: str) -> Ec2ClientFactory:
+    """Return a function that creates EC2 clients for route tables.
+
+    In a shared VPC, the tables belong to another account, so the clients assume `role_arn`. If
+    `role_arn` is "", they use the Lambda function's own credentials.
+    """
+    if not role_arn:
+        return lambda config: boto3.client("ec2", config=config)
+    # If a role is configured in a profile, botocore assumes the role and refreshes the credentials
+    # automatically. botocore reads profiles from a file, so the profile is written to a file first.
+    path = Path(tempfile.gettempdir(), "eip-arbiter-routes.ini")
+    path.write_text(_PROFILE_TEMPLATE.format(role_arn=role_arn))
+    session = Session(profile="routes")
+    session.set_config_variable("config_file", str(path))
+    session.set_default_client_config(_STS_CONFIG)
+    return lambda config: boto3.Session(botocore_session=session).client("ec2", config=config)
+
+
+def _describe_tables(client: EC2Client, filter_name: str, *values: str) -> list[RouteTableTypeDef]:
+    """Return the route tables that match a DescribeRouteTables filter.
+
+    Raises:
+        Ec2Error: EC2 refused the call or did not respond in time.
+    """
+    filters = [{"Name": filter_name, "Values": list(values)}]
+    return call_paginated(client.describe_route_tables, "RouteTables", Filters=filters)
+
+
+def _combine_errors(overlay: OverlayIp, errors: Mapping[str, Ec2Error]) -> Ec2Error:
+    """Combine the errors of a move, which are keyed by table ID, into one error.
+
+    A denial (`FailureKind.DENIED`) means that a move to another node might succeed. The result is a
+    denial only if every table failed and the first error is about the node's network interface.
+    Any other refusal concerns the tables or permissions and would occur for every node, so it
+    becomes `FailureKind.REJECTED`.
+    """
+    first = next(iter(errors.values()))
+    is_node_specific = (
+        len(errors) == len(overlay.route_table_ids) and "NetworkInterface" in first.code
+    )
+    kind = FailureKind.REJECTED if (first.is_denial and not is_node_specific) else first.kind
+    if not all(error.is_definite for error in errors.values()):
+        kind = FailureKind.UNKNOWN  # A call without a definite response might still take effect.
+    # EC2's error code is kept if it is about the node or about throttling. All other failures get
+    # the general code `ROUTES_NOT_CHANGED`.
+    keeps_code = is_node_specific or first.kind is FailureKind.THROTTLED
+    message = (
+        f"could not change {', '.join(errors)} (of {len(overlay.route_table_ids)} tables): {first}"
+    )
+    return Ec2Error(first.code if keeps_code else ROUTES_NOT_CHANGED, message, kind)
+
+
+# Parsing and validation of route tags.
+
+
+def find_overlay_ips(tables: Iterable[RouteTableTypeDef]) -> Iterator[TaggedOverlayIp]:
+    """Yield the overlay IPs that the tables' tags declare.
+
+    Tables share an overlay IP if they are in the same VPC and declare the same destination for the
+    same cluster.
+    """
+    # The (table, tag) pairs that declare each overlay IP, by (cluster ID, VPC ID, destination).
+    groups: dict[tuple[str, str, str], list[tuple[RouteTableTypeDef, RouteTag]]] = {}
+    for table in sorted(tables, key=lambda table: table["RouteTableId"]):
+        for destination, tag in parse_route_tags(table).items():
+            key = tag.cluster, table.get("VpcId", ""), destination
+            groups.setdefault(key, []).append((table, tag))
+    for (cluster, _, destination), declarations in sorted(groups.items()):
+        group_tables, group_tags = zip(*declarations, strict=True)
+        table_ids = tuple(table["RouteTableId"] for table in group_tables)
+        yield TaggedOverlayIp(OverlayIp(destination, table_ids, cluster), group_tables, group_tags)
+
+
+def parse_route_tags(table: RouteTableTypeDef) -> dict[str, RouteTag]:
+    """Return a table's route tags by destination. Tags with a blank value are ignored."""
+    return {
+        _normalize_destination(key.removeprefix(ROUTE_TAG_PREFIX)): RouteTag.parse(value)
+        for key, value in tags_to_dict(table.get("Tags", [])).items()
+        if key.startswith(ROUTE_TAG_PREFIX) and value.strip()
+    }
+
+
+def _is_declared(table: RouteTableTypeDef, overlay: OverlayIp, stack: str) -> bool:
+    """Return True if the table's tag declares this overlay IP for this cluster.
+
+    A tag whose `stack` option names a different stack does not count.
+    """
+    tag = parse_route_tags(table).get(overlay.destination)
+    if tag is None:
+        return False
+    return tag.cluster == overlay.cluster_id and not validate_stack_tag(tag.options, stack)
+
+
+def _normalize_destination(destination: str) -> str:
+    """Return a CIDR block in the canonical form that EC2 uses, and a prefix list ID unchanged.
+
+    Text with any other characters becomes `INVALID_NAME`. `ip_network` cannot make that check,
+    because it accepts any text as the scope of an IPv6 address.
+    """
+    if not re.fullmatch(r"[A-Za-z0-9.:/-]+", destination):
+        return INVALID_NAME
+    try:
+        return str(ip_network(destination))
+    except ValueError:
+        return destination
+
+
+def _is_movable_destination(destination: str) -> bool:
+    """Return True if the destination is a single address or a prefix list.
+
+    Moving a route for a wider range would also redirect traffic that is meant for other hosts.
+    The entries of a prefix list are validated separately.
+    """
+    if destination.startswith("pl-"):
+        return True
+    try:
+        network = ip_network(destination)
+    except ValueError:
+        return False
+    return network.prefixlen == network.max_prefixlen
+
+
+def _validate_outside_vpc(destination: str, table: RouteTableTypeDef) -> str:
+    """Return an error message if the destination is inside the VPC's CIDR range, and "" otherwise.
+
+    EC2 does not accept a route to a single address in that range. The VPC's ranges are taken from
+    the table's routes that have the target "local". Prefix lists are not checked.
+    """
+    if destination.startswith("pl-"):
+        return ""
+    ip = ip_address(destination.partition("/")[0])
+    for route in table.get("Routes", []):
+        block = route.get("DestinationCidrBlock") or route.get("DestinationIpv6CidrBlock")
+        if route.get("GatewayId") == "local" and block and ip in ip_network(block):
+            return f"an overlay IP must be outside the VPC's CIDR range {block}"
+    return ""
+
+
+# Inspection of routes.
+
+
+def _build_association(
+    overlay: OverlayIp, tables: Iterable[RouteTableTypeDef]
+) -> Association | None:
+    """Return the target of an overlay IP's routes, or None if no table has a route for the IP.
+
+    If all tables have the same target, `interface_id` is that target's ID. Otherwise,
+    `interface_id` lists each table's target (`rtb-1=eni-1,rtb-2=eni-2`). Such a list matches no
+    node's interface, so a partly moved IP never appears to be on a node.
+    """
+    targets = _get_targets(tables, overlay.destination)
+    if not any(targets.values()):
+        return None
+    interface_id = build_location_id(targets)
+    return Association(interface_id, interface_id, private_ip="")
+
+
+def _get_targets(tables: Iterable[RouteTableTypeDef], destination: str) -> dict[str, str]:
+    """Return the target of each table's route to the destination, keyed by table ID."""
+    return {table["RouteTableId"]: _get_route_target(table, destination) for table in tables}
+
+
+def _get_route_target(table: RouteTableTypeDef, destination: str) -> str:
+    """Return the ID of the interface or gateway that the table's route to the destination targets.
+
+    Return "" if there is no such route, and "another-target" for any other type of target.
+    """
+    route = _find_route(table, destination)
+    if route is None:
+        return ""
+    return route.get("NetworkInterfaceId") or route.get("GatewayId") or "another-target"
+
+
+def _find_route(table: RouteTableTypeDef, destination: str) -> RouteTypeDef | None:
+    """Return the table's route for exactly this destination, or None if it has no such route."""
+    for route in table.get("Routes", []):
+        if any(route.get(key) == destination for key in _DESTINATION_KEYS):
+            return route
+    return None
+
+
+def _is_blackhole(table: RouteTableTypeDef, overlay: OverlayIp) -> bool:
+    """Return True if the table's route for the overlay IP has a stopped or deleted target."""
+    route = _find_route(table, overlay.destination)
+    return route is not None and route.get("State") == "blackhole"

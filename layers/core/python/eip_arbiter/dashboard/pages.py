@@ -1,0 +1,297 @@
+"""The pages of the CloudWatch dashboard widget: a table of all clusters and a page per cluster.
+
+CloudWatch invokes the read-only function, which calls `Dashboard.render` and returns the HTML. The
+dashboard changes nothing. Its links invoke only the read-only function, and it shows commands as
+text for the operator to copy.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from eip_arbiter.dashboard.components import (
+    Element,
+    element,
+    render_frame,
+    render_link,
+    render_table,
+)
+from eip_arbiter.health import readiness
+from eip_arbiter.health.addresses import AddressHealth
+from eip_arbiter.health.checker import ClusterHealth, FleetHealth, FleetReader, HealthChecker
+from eip_arbiter.health.models import (
+    CRITICAL,
+    INFO,
+    MAX_RUN_GAP_MS,
+    SEVERITY_LABELS,
+    WARNING,
+    Problem,
+)
+from eip_arbiter.health.serving import find_node_with_ip
+from eip_arbiter.ports import StoreError, Telemetry
+from eip_arbiter.text import (
+    MANUAL_MOVE_ADVICE,
+    format_age,
+    format_deadline,
+    format_time,
+)
+
+DESCRIPTION = """\
+## EIP Arbiter
+Lists all clusters, worst first. Choose a cluster's name to see its problems, nodes and history.
+
+Set the optional `cluster` parameter to show a single cluster. Viewers need `lambda:InvokeFunction`
+on this function, which changes nothing.
+"""
+"""The Markdown documentation that the CloudWatch console shows in the widget editor."""
+
+PAGE_ID_PATTERN = re.compile(r"\w[\w.-]{0,63}(/\d{13}#[\w#*.-]{1,160})?", re.ASCII)
+"""Matches the ID of a page, which is a cluster's ID. For a page of older history entries, a slash
+and the `position` of the page's first entry follow."""
+MAX_OVERVIEW_CLUSTERS = 500
+"""The most clusters that the overview lists. A Lambda response is limited to 6 MB, and a longer
+table would be too long to read."""
+HISTORY_ENTRIES_PER_PAGE = 10
+
+ADDRESS_COLUMNS = ("Floating IP", "Active node", "Serving")
+OVERVIEW_COLUMNS = ("State", "Cluster", *ADDRESS_COLUMNS, "Most important problem")
+NODE_COLUMNS = ("Node", "Role", "Service", "Pacemaker", "Last report", "Zone", "Instance", "Agent")
+
+SEVERITY_CLASSES = {CRITICAL: "bad", WARNING: "warn", INFO: "dim", None: "good"}
+"""The CSS color class of each severity. None means that there is no problem."""
+SERVING_CLASSES = {"yes": "good", "no": "bad", "unknown": "warn"}
+"""The CSS color class of each value of `AddressHealth.serving`."""
+
+
+@dataclass(frozen=True)
+class Dashboard:
+    """The CloudWatch custom widget, which reads cluster data and renders it as HTML.
+
+    Attributes:
+        reader: Reads cluster states and history from DynamoDB.
+        checker: Finds the problems of a cluster, and provides the clock and the CLI's options.
+        telemetry: Logs read errors.
+    """
+
+    reader: FleetReader
+    checker: HealthChecker
+    telemetry: Telemetry
+
+    def render(self, event: Mapping[str, Any], widget_arn: str) -> str:
+        """Return the HTML of the requested page, or an error page if DynamoDB cannot be read.
+
+        Args:
+            event: The custom widget event from CloudWatch. If it has `describe` set, this method
+                returns the widget's Markdown documentation instead of HTML.
+            widget_arn: The ARN with which CloudWatch invoked this function. Links invoke it.
+        """
+        if event.get("describe"):
+            return DESCRIPTION
+        widget_context = event.get("widgetContext")
+        widget_context = widget_context if isinstance(widget_context, dict) else {}
+        page_id = _get_requested_page(event, widget_context)
+        try:
+            content = self._render_page(page_id, widget_arn)
+        except StoreError as error:
+            self.telemetry.error("Table read failed", error=str(error))
+            content = [
+                element("h2", "The state of the clusters cannot be read"),
+                element("p", str(error), class_="bad"),
+                element("p", "Floating IPs stay where they are, and services keep running."),
+                element("p", MANUAL_MOVE_ADVICE),
+                render_link("Refresh", "", widget_arn),
+            ]
+        return render_frame(*content, dark=widget_context.get("theme") == "dark")
+
+    def _render_page(self, page_id: str, widget_arn: str) -> list[Element]:
+        """Render a page of one cluster (see `PAGE_ID_PATTERN`), or the overview for ""."""
+        page = _render_reconciler_warning(self.reader.read_last_run(), self.checker.clock())
+        if not page_id:
+            fleet = self.checker.check_fleet(self.reader)
+            # An overview of a single cluster would only cost the user an extra click.
+            if len(fleet.clusters) == 1 and not fleet.unread_count:
+                return [*page, *self._render_cluster(fleet.clusters[0], widget_arn)]
+            return [*page, *self._render_overview(fleet, widget_arn)]
+        cluster_id, _, start = page_id.partition("/")
+        if start:
+            page.append(element("nav", render_link(f"← {cluster_id}", cluster_id, widget_arn)))
+            page += self._render_history(cluster_id, widget_arn, start)
+        else:
+            (record,) = self.reader.read_clusters([cluster_id])
+            page.append(element("nav", render_link("← All clusters", "", widget_arn)))
+            page += self._render_cluster(self.checker.check_record(record), widget_arn)
+        # CloudWatch sends a widget's form fields with each refresh, so this hidden field keeps the
+        # widget on the same page.
+        return [*page, element("input", type="hidden", name="shown", value=page_id)]
+
+    def _render_overview(self, fleet: FleetHealth, widget_arn: str) -> Iterator[Element]:
+        """Yield the totals and the table of clusters, worst first."""
+        total = len(fleet.clusters) + fleet.unread_count
+        counts = (
+            _render_state(severity, f"{count} {SEVERITY_LABELS[severity]}")
+            for severity, count in fleet.counts.items()
+        )
+        yield _render_header(f"{total} clusters", *counts, now_ms=self.checker.clock())
+        listed = fleet.clusters[:MAX_OVERVIEW_CLUSTERS]
+        if listed:
+            rows = (row for each in listed for row in _list_overview_rows(each, widget_arn))
+            yield render_table(OVERVIEW_COLUMNS, rows, "clusters")
+        else:
+            yield element("p", "A cluster appears within a minute of its first report.")
+        if omitted := total - len(listed):
+            command = f"eip-arbiter list {self.checker.cli_options}".rstrip()
+            yield _render_command(f"{omitted} more clusters are not shown. Run:", command)
+
+    def _render_cluster(self, cluster: ClusterHealth, widget_arn: str) -> Iterator[Element]:
+        """Yield a cluster's problems, floating IPs, nodes, fallback and recent history."""
+        now_ms = self.checker.clock()
+        state = _render_cluster_state(cluster)
+        refresh_link = render_link("Refresh", cluster.cluster_id, widget_arn)
+        yield _render_header(cluster.cluster_id, state, refresh_link, now_ms=now_ms)
+        yield from (_render_problem(problem, now_ms) for problem in cluster.problems)
+        if not cluster.problems:
+            yield element("p", cluster.message)
+        if cluster.addresses:
+            rows = map(_list_address_cells, cluster.addresses)
+            yield render_table(ADDRESS_COLUMNS, rows, "addresses")
+            yield element("h3", "Nodes")
+            yield render_table(NODE_COLUMNS, _list_node_rows(cluster), "nodes")
+            yield element("p", cluster.fallback.message)
+        if cluster.state:
+            yield from self._render_history(cluster.cluster_id, widget_arn)
+
+    def _render_history(
+        self, cluster_id: str, widget_arn: str, start: str = ""
+    ) -> Iterator[Element]:
+        """Yield one page of the history, newest first, and a link to any older entries."""
+        now_ms = self.checker.clock()
+        entries = self.reader.read_history(cluster_id, HISTORY_ENTRIES_PER_PAGE + 1, start)
+        rows = [
+            (format_time(entry.at_ms), format_age(now_ms - entry.at_ms), entry.message)
+            for entry in entries[:HISTORY_ENTRIES_PER_PAGE]
+        ]
+        yield element("h3", "Older history" if start else "Recent history")
+        if rows:
+            yield render_table(("Time", "Age", "Event"), rows, "history")
+        else:
+            yield element("p", "No history yet.")
+        if len(entries) > len(rows):
+            yield render_link("Older entries →", f"{cluster_id}/{entries[-1].position}", widget_arn)
+
+
+def _get_requested_page(event: Mapping[str, Any], widget_context: Mapping[str, Any]) -> str:
+    """Return the ID of the page to show, or "" to show the overview.
+
+    A link or the widget's `cluster` parameter sets `event["cluster"]`. If that key is missing, the
+    ID comes from the open page's hidden form field. An invalid ID results in the overview.
+    """
+    page_id = event.get("cluster")
+    if page_id is None:
+        forms = widget_context.get("forms")
+        fields = forms.get("all") if isinstance(forms, dict) else None
+        page_id = fields.get("shown") if isinstance(fields, dict) else None
+    return page_id if isinstance(page_id, str) and PAGE_ID_PATTERN.fullmatch(page_id) else ""
+
+
+def _render_reconciler_warning(last_run_ms: int, now_ms: int) -> list[Element]:
+    """Render a warning if the reconciler has missed its runs, and otherwise nothing."""
+    if now_ms - last_run_ms <= MAX_RUN_GAP_MS:
+        return []
+    reason = f"last ran {format_age(now_ms - last_run_ms)}" if last_run_ms else "has not run yet"
+    headline = element("b", f"No alerts are being sent, because the reconciler {reason}.")
+    details = (
+        "The reconciler is the Lambda function that checks all clusters once a minute. "
+        "Until it runs, new clusters are not listed, and the results of EC2 checks are outdated. "
+        "Check the function's log and the stack's alarms in CloudWatch."
+    )
+    return [element("div", element("p", headline), element("p", details), class_="problem warn")]
+
+
+def _render_header(title: str, *items: Element, now_ms: int) -> Element:
+    time = element("span", f"as of {format_time(now_ms)}", class_="dim end")
+    return element("div", element("h2", title), *items, time, class_="header")
+
+
+def _render_state(severity: str | None, label: str) -> Element:
+    """Render a label with a severity's color, and a shape for users who cannot see the color."""
+    return element("span", label, class_=f"state {SEVERITY_CLASSES[severity]}")
+
+
+def _render_cluster_state(cluster: ClusterHealth) -> Element:
+    suffix = " (unconfirmed)" if cluster.is_unconfirmed else ""
+    return _render_state(cluster.severity, SEVERITY_LABELS[cluster.severity] + suffix)
+
+
+def _render_command(introduction: str, command: str) -> Element:
+    return element("p", f"{introduction} ", element("code", command))
+
+
+def _render_problem(problem: Problem, now_ms: int) -> Element:
+    timing = ""
+    # A `since_ms` of 0 or of the current time means that the start of the problem is unknown.
+    if 0 < problem.since_ms < now_ms - 1000:
+        timing += f" Started {format_age(now_ms - problem.since_ms)}."
+    if problem.silenced_until_ms:
+        timing += f" Silenced until {format_deadline(problem.silenced_until_ms, now_ms)}."
+    headline = element("p", element("b", problem.message), element("span", timing, class_="dim"))
+    lines = [headline, element("p", problem.details)]
+    if problem.command:
+        lines.append(_render_command("Run:", problem.command))
+    return element("div", *lines, class_=f"problem {SEVERITY_CLASSES[problem.severity]}")
+
+
+def _list_overview_rows(cluster: ClusterHealth, widget_arn: str) -> list[list[str]]:
+    """Return a row for each floating IP, or one row if the cluster has none.
+
+    Only the first row shows the cluster's state, name and most important problem.
+    """
+    link = render_link(cluster.cluster_id, cluster.cluster_id, widget_arn)
+    first, *others = [*map(_list_address_cells, cluster.addresses)] or [["", "", ""]]
+    return [
+        [_render_cluster_state(cluster), link, *first, _summarize_problems(cluster)],
+        *(["", "", *cells, ""] for cells in others),
+    ]
+
+
+def _summarize_problems(cluster: ClusterHealth) -> str:
+    """Render the most important problem and the number of the others."""
+    if not cluster.problems:
+        return ""
+    problem, *others = cluster.problems
+    notes = " Silenced." if problem.silenced_until_ms else ""
+    notes += f" And {len(others)} more." if others else ""
+    headline = element("div", problem.message, element("span", notes, class_="dim"))
+    return element("div", headline, element("div", problem.details, class_="dim details"))
+
+
+def _list_address_cells(health: AddressHealth) -> list[str]:
+    """Return the cells of `ADDRESS_COLUMNS` for one floating IP."""
+    address, node = health.context.address, find_node_with_ip(health.context)
+    # The resource's name is shown only if it differs from the default name, which is "eip".
+    ip = address.ip if address.resource == "eip" else f"{address.ip} ({address.resource})"
+    serving = element("span", health.serving, class_=SERVING_CLASSES[health.serving])
+    return [ip, element("div", node.name if node else "none", class_="node"), serving]
+
+
+def _list_node_rows(cluster: ClusterHealth) -> Iterator[list[str]]:
+    """Yield the cells of `NODE_COLUMNS` for each member of a cluster that has a floating IP."""
+    # Reachability does not depend on the address, so the context of any address will do.
+    context = cluster.addresses[0].context
+    nodes = context.state.verified_nodes.values()
+    for node in sorted(nodes, key=lambda node: (node.name, node.instance_id)):
+        report = node.report
+        # The last report of an unreachable node is outdated, so its Pacemaker state is not shown.
+        is_reachable = not readiness.unreachable_reason(context, node)
+        yield [
+            node.name,
+            cluster.describe_role(node),
+            cluster.describe_service_on(node),
+            report.pacemaker_state if report and is_reachable else "unknown",
+            format_age(context.now_ms - report.sent_at_ms) if report else "never",
+            node.zone or "unknown",
+            node.instance_id,
+            (report.agent_version if report else "") or "unknown",
+        ]

@@ -1,0 +1,303 @@
+"""The health summaries of a cluster and of the fleet, which consists of all clusters.
+
+`HealthChecker` is the entry point. It derives the problems from a cluster's state and from the
+stored result of the last periodic check, which the reconciler function runs once a minute.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from typing import Protocol
+
+from eip_contract.service import RUNNING
+
+from eip_arbiter.decision.context import RuleContext
+from eip_arbiter.decision.models import HOUR_MS, ClusterState, HistoryEntry, Node, Policy
+from eip_arbiter.health.addresses import AddressHealth
+from eip_arbiter.health.fallback import FallbackStatus, check_fallback
+from eip_arbiter.health.models import DOWN, SEVERITIES, WARNING, CheckResult, Problem
+from eip_arbiter.health.problems import Evidence, find_problems
+from eip_arbiter.health.readiness import keep_confirmed_members
+from eip_arbiter.health.serving import find_node_with_ip, observe_service
+from eip_arbiter.text import build_command, format_time, join_names, sanitize
+
+FLEET_READ_TIMEOUT_MS = 6_000
+"""The time limit for reading the fleet's clusters. The Lambda function times out soon after."""
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterHealth:
+    """The health of one cluster at one point in time.
+
+    Attributes:
+        cluster_id: The cluster ID.
+        problems: The cluster's problems, most important first.
+        addresses: The health of each floating IP that is still in use.
+        state: The cluster's state, or None if the state could not be read.
+        implied_problems: The problems whose facts all appear in `problems` already.
+        silenced_until_ms: When the silence of the whole cluster ends, or 0 if there is none.
+    """
+
+    cluster_id: str
+    problems: tuple[Problem, ...]
+    addresses: Sequence[AddressHealth] = ()
+    state: ClusterState | None = None
+    implied_problems: tuple[Problem, ...] = ()
+    silenced_until_ms: int = 0
+
+    @property
+    def outage(self) -> Problem | None:
+        """Return the problem that makes the cluster DOWN, or None."""
+        return next((problem for problem in self.problems if problem.kind == DOWN), None)
+
+    def get_outage_start(self, health: AddressHealth) -> int | None:
+        """Return when the outage of one of the cluster's IPs began, or None if it is not down."""
+        return self.outage.since_ms if self.outage and health.outage else None
+
+    def describe_role(self, node: Node) -> str:
+        """Return a node's role, such as "standby", or its roles if they differ between the IPs."""
+        return ", ".join(sorted({health.describe_role(node) for health in self.addresses}))
+
+    def describe_service_on(self, node: Node) -> str:
+        """Return the state of the services on a node, such as "running: nginx, eip"."""
+        names_by_state = dict[str, dict[str, None]]()
+        for health in self.addresses:
+            observed = observe_service(health.context, node)
+            names = health.service_resources if observed.state == RUNNING else (observed.resource,)
+            # The whole service is stopped on a standby node, so no resource needs to be named.
+            if (observed.state, observed.resource) != ("stopped", health.context.address.resource):
+                known = dict.fromkeys(filter(None, names))
+                names_by_state.setdefault(observed.state, {}).update(known)
+        parts = (
+            f"{state}: {', '.join(names)}" if names else state
+            for state, names in names_by_state.items()
+        )
+        return "; ".join(parts) or "stopped"
+
+    def list_addresses_on(self, node: Node) -> list[AddressHealth]:
+        """Return the floating IPs that are currently on the node."""
+        return [health for health in self.addresses if find_node_with_ip(health.context) is node]
+
+    @property
+    def fallback(self) -> FallbackStatus:
+        """Return whether the nodes can move the floating IPs themselves, and their last move."""
+        return check_fallback([health.context for health in self.addresses])
+
+    @property
+    def is_unconfirmed(self) -> bool:
+        """Return True if the cluster is DOWN, but no report proves that."""
+        return self.outage is not None and self.outage.is_unconfirmed
+
+    @property
+    def severity(self) -> str | None:
+        """Return the severity of the cluster's worst problem, or None if it has no problems."""
+        severities = (problem.severity for problem in self.problems)
+        return min(severities, key=SEVERITIES.index, default=None)
+
+    @property
+    def message(self) -> str:
+        """Return the most important problem's text, or a summary if there are no problems."""
+        if self.problems:
+            return self.problems[0].full_message
+        if self.state and self.state.is_empty:
+            return f"{self.cluster_id} has left the arbiter."
+        if not self.addresses:
+            return f"{self.cluster_id} has no floating IP."
+        until_ms = self.silenced_until_ms
+        silence = f" Only DOWN alerts are sent until {format_time(until_ms)}." if until_ms else ""
+        services = self.describe_services()
+        return f"{self.cluster_id} is ok: {services}, and a standby node is ready.{silence}"
+
+    def describe_services(self) -> str:
+        """Return where the served IPs and their services run, as in "nginx and eip run on n1"."""
+        names_by_node = dict[str, dict[str, None]]()
+        for health in self.addresses:
+            if health.serving == "yes" and (node := find_node_with_ip(health.context)):
+                names = names_by_node.setdefault(node.name, {})
+                names.update(dict.fromkeys(health.service_resources))
+        return ", ".join(
+            f"{join_names(names)} {'run' if len(names) > 1 else 'runs'} on {node_name}"
+            for node_name, names in sorted(names_by_node.items())
+        )
+
+    @property
+    def zones(self) -> set[str]:
+        """Return the Availability Zones of the verified nodes, with "" for an unknown zone."""
+        return {node.zone for node in self.state.verified_nodes.values()} if self.state else {""}
+
+    @property
+    def sort_key(self) -> tuple[bool, int, str]:
+        """Return a key that sorts the clusters with the worst problems first.
+
+        Silenced problems do not count toward the severity, so they sort after unexpected problems.
+        """
+        active = (problem for problem in self.problems if not problem.silenced_until_ms)
+        severity_ranks = (SEVERITIES.index(problem.severity) for problem in active)
+        # The order is: clusters with problems first, then by worst severity, then by cluster ID.
+        # The default rank, for a cluster in which no problem counts, sorts after every severity.
+        return not self.problems, min(severity_ranks, default=len(SEVERITIES)), self.cluster_id
+
+
+@dataclass(frozen=True, slots=True)
+class FleetHealth:
+    """The health of all clusters.
+
+    Attributes:
+        clusters: The clusters that were checked, worst first.
+        unread_count: The number of clusters that were skipped because time ran out.
+    """
+
+    clusters: tuple[ClusterHealth, ...]
+    unread_count: int = 0
+
+    @property
+    def counts(self) -> dict[str | None, int]:
+        """Return the number of clusters per severity, worst first.
+
+        The key None counts the healthy clusters. Severities without any cluster are omitted.
+        """
+        totals = Counter(cluster.severity for cluster in self.clusters)
+        return {severity: totals[severity] for severity in (*SEVERITIES, None) if totals[severity]}
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterRecord:
+    """The result of reading one cluster from the DynamoDB table.
+
+    Attributes:
+        cluster_id: The cluster ID.
+        state: The cluster's state, or None if the state is missing or could not be read.
+        last_check: The stored result of the last periodic check of the cluster.
+        error: Why `state` is None, or "" if the state was read.
+        is_missing: True if the read succeeded, but the table has no state item for the cluster.
+    """
+
+    cluster_id: str
+    state: ClusterState | None = None
+    last_check: CheckResult = CheckResult()  # noqa: RUF009 - CheckResult is immutable
+    error: str = ""
+    is_missing: bool = False
+
+
+class FleetReader(Protocol):
+    """Read-only access to all clusters in the DynamoDB table.
+
+    Every method except `read_clusters` raises `StoreError` if a DynamoDB call fails.
+    """
+
+    def list_cluster_ids(self) -> frozenset[str]:
+        """Return the IDs of all clusters that the reconciler has recorded."""
+
+    def read_clusters(self, cluster_ids: Sequence[str]) -> Iterable[ClusterRecord]:
+        """Read the clusters in batches, and yield one record per cluster in the given order.
+
+        If a cluster cannot be read, its record contains the error, and reading continues.
+        """
+
+    def read_last_check(self, cluster_id: str) -> CheckResult:
+        """Return the stored result of the last periodic check of the cluster."""
+
+    def read_last_run(self) -> int:
+        """Return the time of the reconciler's last run, or 0 if it has never run."""
+
+    def read_history(self, cluster_id: str, limit: int, start: str = "") -> Sequence[HistoryEntry]:
+        """Return at most `limit` entries of the cluster's history, newest first.
+
+        If `start` is the `position` of an entry, the entries that are newer than it are skipped.
+        """
+
+
+@dataclass(frozen=True, slots=True)
+class HealthChecker:
+    """Evaluates the health of one cluster or of the whole fleet.
+
+    Attributes:
+        policy: The timeouts that the arbiter applies.
+        clock: A function that returns the current time in milliseconds since the epoch.
+        cli_options: The options to append to suggested CLI commands, so that the commands reach
+            this deployment of the arbiter.
+    """
+
+    policy: Policy
+    clock: Callable[[], int]
+    cli_options: str = ""
+
+    def check_fleet(self, reader: FleetReader) -> FleetHealth:
+        """Return the health of all clusters that can be read within `FLEET_READ_TIMEOUT_MS`.
+
+        Raises:
+            StoreError: The list of cluster IDs could not be read.
+        """
+        started_at_ms = self.clock()
+        cluster_ids = sorted(reader.list_cluster_ids())
+        clusters, unread_count = [], len(cluster_ids)
+        for record in reader.read_clusters(cluster_ids):
+            unread_count -= 1
+            # A removed cluster leaves an empty state behind. Such a cluster is not listed.
+            if record.state and record.state.is_empty:
+                continue
+            clusters.append(self.check_record(record))
+            if self.clock() - started_at_ms > FLEET_READ_TIMEOUT_MS:
+                break
+        clusters.sort(key=lambda cluster: cluster.sort_key)
+        return FleetHealth(tuple(clusters), unread_count)
+
+    def check_record(self, record: ClusterRecord) -> ClusterHealth:
+        """Return the health of a cluster from its record, even if the record is unusable.
+
+        A cluster that cannot be read or evaluated is at risk. It is not DOWN, because nothing is
+        known about its service.
+        """
+        cluster_id, reason = record.cluster_id, record.error
+        try:
+            if record.state:
+                return self.check_cluster(record.state, record.last_check)
+        except Exception as error:  # noqa: BLE001 - a corrupt cluster must not hide the others
+            reason = f"{type(error).__name__}: {error}"
+        message = f"{cluster_id} is at risk: its state cannot be read."
+        details = f"Reason: {sanitize(reason)}."
+        command = build_command(cluster_id, "doctor", self.cli_options)
+        problem = Problem(cluster_id, "unknown", WARNING, message, details, command)
+        return ClusterHealth(cluster_id, (problem,))
+
+    def check_cluster(self, state: ClusterState, last_check: CheckResult) -> ClusterHealth:
+        """Return the current health of a cluster, given its state and its last periodic check."""
+        now_ms, confirmed = self.clock(), keep_confirmed_members(state)
+        addresses = []
+        for resource, address in sorted(state.addresses.items()):
+            context = RuleContext(confirmed, address, self.policy, now_ms)
+            had_outage = resource in last_check.down_resources
+            health = AddressHealth(context, last_check.get_findings(resource), had_outage)
+            if not _is_retired(health):
+                addresses.append(health)
+        evidence = Evidence(state, addresses, last_check, now_ms)
+        problems = list(find_problems(evidence, self.cli_options))
+        until_ms = last_check.silences.get(state.cluster_id, 0)
+        return ClusterHealth(
+            cluster_id=state.cluster_id,
+            problems=tuple(problem for problem in problems if problem.details),
+            addresses=addresses,
+            state=state,
+            implied_problems=tuple(problem for problem in problems if not problem.details),
+            silenced_until_ms=until_ms if until_ms > now_ms else 0,
+        )
+
+
+def _is_retired(health: AddressHealth) -> bool:
+    """Return True if an operator has taken the floating IP out of use on purpose.
+
+    Two conditions must hold. First, the IP has lost its cluster tag. Second, every node that
+    reported within the last hour is online in Pacemaker and no longer reports the IP's resource.
+
+    A node that fails while it has the resource does not meet the second condition until its last
+    report is an hour old. A broken IP therefore remains a problem for at least an hour.
+    """
+    context = health.context
+    reports = [node.report for node in context.state.verified_nodes.values() if node.report]
+    return health.findings.is_untagged and not any(
+        context.now_ms - report.sent_at_ms < HOUR_MS
+        and (report.pacemaker_state != "online" or context.address.resource in report.resources)
+        for report in reports
+    )

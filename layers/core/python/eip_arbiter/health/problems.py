@@ -1,0 +1,413 @@
+"""The table of problems, and the condition of each row.
+
+A condition yields *facts*, such as "nginx failed on n1". A cluster has a problem if the row's
+condition yields at least one fact. Facts never contain advice: each row has one fixed command,
+which changes nothing if the row is alerted, and the runbook has a section with the row's name.
+
+A fault often satisfies several conditions. Each fact is therefore shown only in the first row that
+yields it, and a problem that has no fact of its own is neither listed nor alerted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from eip_contract.service import UNMANAGED
+
+from eip_arbiter.decision import liveness
+from eip_arbiter.decision.context import RuleContext
+from eip_arbiter.decision.models import HOUR_MS, ClusterState, FailoverRequest, Node
+from eip_arbiter.health import readiness
+from eip_arbiter.health.addresses import AddressHealth
+from eip_arbiter.health.fallback import list_fallback_faults
+from eip_arbiter.health.models import CRITICAL, DOWN, INFO, WARNING, CheckResult, Problem
+from eip_arbiter.health.serving import find_ungranted_node, is_resource_deleted
+from eip_arbiter.ports import TAG_CLUSTER, UNAUTHORIZED
+from eip_arbiter.text import format_deadline, join_names, sanitize
+
+URGENT_GRACE_MS = 15_000
+"""A normal failover takes less time. With one check per minute, DOWN is sent within 90 s."""
+GRACE_MS = 100_000
+"""A reboot of a node takes less time."""
+MAX_FACTS = 8
+"""The most facts that a problem shows, which limits the size of an alert."""
+
+
+class Fact(NamedTuple):
+    """An observation that shows or explains a problem.
+
+    Attributes:
+        text: A sentence without its period. It starts with a capital letter or with a name.
+        subject: The followed resource or the instance ID for the row's message to name, or "".
+        since_ms: When the fact became true, or 0 if that is unknown.
+        is_confirmed: False if the fact only shows that the problem cannot be ruled out.
+    """
+
+    text: str
+    subject: str = ""
+    since_ms: int = 0
+    is_confirmed: bool = True
+
+
+@dataclass(frozen=True)
+class Evidence:
+    """Everything that the conditions know about a cluster.
+
+    Attributes:
+        state: The cluster's state. Unlike the addresses' contexts, it lists the joining instances.
+        addresses: The health of each floating IP that is still in use.
+        last_check: The stored result of the reconciler's last check.
+        now_ms: The current time.
+    """
+
+    state: ClusterState
+    addresses: Sequence[AddressHealth]
+    last_check: CheckResult
+    now_ms: int
+
+
+@dataclass(frozen=True)
+class Row:
+    """One kind of problem.
+
+    Attributes:
+        name: The `Problem.kind`, which is also the anchor of its section in docs/runbook.md.
+        severity: One of `models.SEVERITIES`.
+        condition: Yields the facts that show the problem.
+        message: The summary. `{cluster}` is the cluster's ID, and `{subjects}` lists the floating
+            IPs or the nodes that the facts name.
+        unconfirmed_message: The summary if no fact is confirmed.
+        command: The command to run. `{options}` selects the stack and the Region.
+        grace_ms: How long the problem must last before it is alerted. None means never.
+    """
+
+    name: str
+    severity: str
+    condition: Callable[[Evidence], Iterator[Fact]]
+    message: str
+    unconfirmed_message: str = ""
+    command: str = "eip-arbiter status {cluster} {options}"
+    grace_ms: int | None = GRACE_MS
+
+
+# The conditions.
+
+
+def _find_outages(evidence: Evidence) -> Iterator[Fact]:
+    """Yield why each service is down, what Pacemaker waits for, and what the other nodes do."""
+    down = [(health, health.outage) for health in evidence.addresses if health.outage]
+    for health, outage in down:
+        resource = health.context.address.resource
+        yield Fact(outage.reason, resource, outage.since_ms, outage.is_confirmed)
+    for health, outage in down:
+        context = health.context
+        texts = [*readiness.describe_fencing(context), *_describe_other_nodes(health)]
+        yield from (Fact(text, is_confirmed=outage.is_confirmed) for text in texts)
+
+
+def _describe_other_nodes(health: AddressHealth) -> Iterator[str]:
+    context, resource = health.context, health.context.address.resource
+    for node in readiness.list_standby_nodes(context):
+        if context.is_claiming(node) and not readiness.unreachable_reason(context, node):
+            yield f"{resource} is {context.resource_state(node)} on {node.name}"
+        if reason := health.readiness.node_reasons.get(node.instance_id):
+            yield f"{node.name} {reason}"
+    for instance_id, node in sorted(context.state.nodes.items()):
+        if instance_id not in context.state.verified_nodes and context.is_claiming(node):
+            yield f"{instance_id} reports that it runs {resource}, but is not a confirmed member"
+
+
+def _find_partitions(evidence: Evidence) -> Iterator[Fact]:
+    """Yield the standby nodes that are reporting, but cannot reach a live active node."""
+    for context in (health.context for health in evidence.addresses):
+        holder, resource = context.holder, context.address.resource
+        if holder is None or readiness.unreachable_reason(context, holder):
+            continue
+        for node in readiness.list_standby_nodes(context) if context.is_claiming(holder) else ():
+            if node.report is None or readiness.offline_reason(context, node):
+                continue
+            lost_for_ms = node.report.suspects.get(holder.name)
+            since_ms = 0 if lost_for_ms is None else node.report.sent_at_ms - lost_for_ms
+            if reason := readiness.partitioned_reason(context, node):
+                yield Fact(f"{node.name} {reason}", since_ms=since_ms)
+            elif readiness.is_split_from_holder(context, node):
+                text = f"{node.name} cannot reach {holder.name}, which has the floating IP"
+                yield Fact(text, since_ms=since_ms)
+                if context.is_claiming(node):
+                    yield Fact(f"{resource} runs on both {holder.name} and {node.name}")
+                yield from map(Fact, readiness.describe_fencing(context))
+
+
+def _find_refused_moves(evidence: Evidence) -> Iterator[Fact]:
+    """Yield the failed dry runs, and the failbacks that follow a move that EC2 has denied."""
+    for health in evidence.addresses:
+        context, request = health.context, health.context.address.request
+        for node in readiness.list_standby_nodes(context):
+            # If the node is not ready for another reason, another problem reports that reason.
+            code = health.findings.dry_run_errors.get(node.instance_id)
+            if not code or readiness.not_ready_reason(context, node):
+                continue
+            yield Fact(f"{node.name} {health.readiness.node_reasons[node.instance_id]}")
+            if health.findings.is_untagged:
+                yield Fact(readiness.describe_untagged_address(context.address))
+            elif code == UNAUTHORIZED and not context.address.is_overlay_ip:
+                targets = f"{node.instance_id} or {node.interface_id}"
+                yield Fact(f"The {TAG_CLUSTER} tag may be missing on {targets}")
+        if request and request.is_failback:
+            target = context.node_name(request.target)
+            yield Fact(f"The service is being moved back to {target}, because EC2 denied a move")
+
+
+def _find_unknown_services(evidence: Evidence) -> Iterator[Fact]:
+    """Yield why nothing shows whether a service runs, unless an operator has caused that."""
+    for health in evidence.addresses:
+        is_explained = (
+            health.interruption
+            or health.out_of_use_reason
+            or health.observation.state == UNMANAGED
+            or readiness.is_resource_unknown(health.context)
+        )
+        if health.serving == "unknown" and not is_explained:
+            yield Fact(health.unknown_reason)
+
+
+def _find_failover_obstacles(evidence: Evidence) -> Iterator[Fact]:
+    """Yield why no standby node is ready, unless no failover is expected to work now."""
+    for health in evidence.addresses:
+        context, result = health.context, health.readiness
+        is_planned = (
+            context.request_address.request
+            or health.is_stopped_on_purpose
+            or (context.holder is None and not readiness.is_set_up(context))
+        )
+        if is_planned:
+            continue
+        if readiness.is_set_up(context) and (node := find_ungranted_node(context)):
+            text = (
+                f"{node.name} has {context.address.ip}, but the arbiter has not assigned it there"
+            )
+            yield Fact(text, is_confirmed=False)
+        texts = [
+            f"{context.node_name(id_)} {result.node_reasons[id_]}" for id_ in result.blocking_nodes
+        ]
+        texts += [result.reason] if result.reason else []
+        yield from (Fact(text, is_confirmed=result.verdict == "no") for text in texts)
+
+
+def _find_offline_nodes(evidence: Evidence) -> Iterator[Fact]:
+    """Yield each member that does not report, or is not a working member of the cluster."""
+    for context in (health.context for health in evidence.addresses[:1]):
+        for instance_id, node in sorted(context.state.verified_nodes.items()):
+            if reason := readiness.offline_reason(context, node):
+                yield Fact(f"{node.name} {reason}", instance_id)
+
+
+def _find_configuration_errors(evidence: Evidence) -> Iterator[Fact]:
+    """Yield the errors in the tags, the network interfaces, the resources and the fallback."""
+    state = evidence.state
+    members = readiness.keep_confirmed_members(state).verified_nodes
+    reports = (node.report for node in members.values() if node.report)
+    if not state.addresses:
+        # A cluster whose nodes have been silent for an hour is no longer in use.
+        if not any(evidence.now_ms - report.sent_at_ms < HOUR_MS for report in reports):
+            return
+        yield Fact(f"No usable floating IP is tagged eip-arbiter:cluster={state.cluster_id}")
+    for error in evidence.last_check.tag_errors:
+        yield Fact(f"A tag was not applied: {sanitize(error)}")
+    yield from (Fact(sanitize(message)) for message in evidence.last_check.lost_tags)
+    for health in evidence.addresses:
+        yield from map(Fact, _describe_address_errors(health))
+    for instance_id, node in sorted(state.nodes.items()) if evidence.addresses else ():
+        if instance_id not in members and not liveness.shutdown_state(node):
+            yield Fact(_describe_unverified_instance(state, node))
+        elif node.tag_errors and liveness.shutdown_state(node) != "terminated":
+            yield Fact(f"{node.name} has a tag error: {sanitize(node.tag_errors)}")
+
+
+def _describe_address_errors(health: AddressHealth) -> Iterator[str]:
+    context, address = health.context, health.context.address
+    if health.findings.is_untagged:
+        yield readiness.describe_untagged_address(address)
+    if not readiness.is_set_up(context):
+        return
+    if is_resource_deleted(context):
+        yield f"Pacemaker has no resource named {address.resource}"
+    holder = None if address.is_overlay_ip else context.holder
+    if holder and (problem := holder.interface_problem(address.floating_ip)):
+        yield f"{holder.name} {problem}"
+    for node, reason in list_fallback_faults(context):
+        yield f"The fallback might not work, because {node.name} {reason}"
+
+
+def _describe_unverified_instance(state: ClusterState, node: Node) -> str:
+    instance_id, membership = node.instance_id, state.membership
+    if instance_id in membership.joining:
+        return f"{instance_id} reports that it joined, but no member has confirmed that"
+    if instance_id in membership.removed:
+        return f"{instance_id} was removed from the cluster, but still has its tag"
+    other = sanitize(membership.unverified.get(instance_id, "unknown"))
+    return f"{instance_id} has the cluster's tag, but is in the Corosync cluster {other}"
+
+
+def _find_planned_work(evidence: Evidence) -> Iterator[Fact]:
+    """Yield the disabled and unmanaged resources, and the operators' failover requests."""
+    for health in evidence.addresses:
+        context, request = health.context, health.context.address.request
+        if health.disabled_resource:
+            yield Fact(f"{health.disabled_resource} is disabled in Pacemaker")
+        elif health.observation.state == UNMANAGED:
+            yield Fact(health.unknown_reason)
+        if request and not request.is_failback:
+            target = context.node_name(request.target)
+            expiry = format_deadline(request.until_ms, context.now_ms)
+            text = (
+                f"An operator has requested a move to {target}, and the request expires at {expiry}"
+            )
+            yield Fact(text, since_ms=request.issued_at_ms)
+            yield Fact(describe_progress(context, request))
+
+
+def _find_missing_setup(evidence: Evidence) -> Iterator[Fact]:
+    """Yield why an IP does not follow a resource yet, as between `join` and `eip-agent setup`."""
+    for context in (health.context for health in evidence.addresses):
+        if readiness.is_resource_unknown(context):
+            yield Fact(f"Pacemaker has no resource named {context.address.resource}")
+        elif readiness.is_externally_managed(context):
+            yield Fact(f"Another resource agent still moves {context.address.ip}")
+
+
+TABLE = (
+    Row(
+        DOWN,
+        CRITICAL,
+        _find_outages,
+        "DOWN: no node is serving {cluster} ({subjects}).",
+        "DOWN (unconfirmed): no node is known to be serving {cluster} ({subjects}).",
+        grace_ms=URGENT_GRACE_MS,
+    ),
+    Row(
+        "split-brain",
+        WARNING,
+        _find_partitions,
+        "{cluster} is at risk: the cluster is partitioned (split-brain).",
+        grace_ms=URGENT_GRACE_MS,
+    ),
+    Row(
+        "move-refused",
+        WARNING,
+        _find_refused_moves,
+        "{cluster} is at risk: EC2 refuses to move the floating IP.",
+        command="eip-arbiter doctor {cluster} {options}",
+    ),
+    Row(
+        "unknown",
+        WARNING,
+        _find_unknown_services,
+        "{cluster} is at risk: it is unknown whether the service is running.",
+    ),
+    Row(
+        "no-standby",
+        WARNING,
+        _find_failover_obstacles,
+        "{cluster} is at risk: no node could take over if the active node failed.",
+        "{cluster} is at risk: it is unknown whether a node could take over.",
+    ),
+    Row(
+        "not-reporting",
+        WARNING,
+        _find_offline_nodes,
+        "{cluster} is at risk: a node is offline or does not report ({subjects}).",
+    ),
+    Row(
+        "configuration",
+        WARNING,
+        _find_configuration_errors,
+        "{cluster} is at risk: the configuration is incomplete.",
+        command="eip-arbiter doctor {cluster} {options}",
+    ),
+    Row(
+        "planned",
+        INFO,
+        _find_planned_work,
+        "{cluster} has planned work in progress.",
+        command="",
+        grace_ms=None,
+    ),
+    Row(
+        "setup",
+        INFO,
+        _find_missing_setup,
+        "{cluster} has joined, but is not set up yet.",
+        command="eip-agent setup",
+        grace_ms=None,
+    ),
+)
+"""All kinds of problems, most important first."""
+
+
+def find_problems(evidence: Evidence, cli_options: str) -> Iterator[Problem]:
+    """Yield a problem for each row whose condition holds, most important first.
+
+    A problem has no `details` if earlier problems have stated all of its facts.
+    """
+    stated = set[str]()
+    for row in TABLE:
+        if facts := list(row.condition(evidence)):
+            texts = [text for text in dict.fromkeys(f.text for f in facts) if text not in stated]
+            stated.update(texts)
+            details = " ".join(f"{text}." for text in texts[:MAX_FACTS])
+            yield _build_problem(row, facts, details, evidence, cli_options)
+
+
+def _build_problem(
+    row: Row, facts: list[Fact], details: str, evidence: Evidence, cli_options: str
+) -> Problem:
+    state, silences = evidence.state, evidence.last_check.silences
+    subjects = tuple(dict.fromkeys(fact.subject for fact in facts if fact.subject))
+    names = [
+        state.addresses[each].ip if row.name == DOWN else state.nodes[each].name
+        for each in subjects
+    ]
+    fields = {"cluster": state.cluster_id, "subjects": ", ".join(names), "options": cli_options}
+    is_confirmed = any(fact.is_confirmed for fact in facts)
+    alert = evidence.last_check.alerts.get(row.name)
+    starts_ms = [fact.since_ms for fact in facts if fact.since_ms] + (
+        [alert.since_ms] if alert else []
+    )
+    since_ms = min(starts_ms, default=evidence.now_ms)
+    # An outage of unknown age might be a minute old already, so it cannot wait for the next check.
+    grace_ms = 0 if row.name == DOWN and not starts_ms else row.grace_ms
+    until_ms = silences.get(f"{state.cluster_id}/{row.name}", 0)
+    if row.severity == WARNING:  # The silence of a whole cluster never covers an outage.
+        until_ms = max(until_ms, silences.get(state.cluster_id, 0))
+    return Problem(
+        cluster=state.cluster_id,
+        kind=row.name,
+        severity=row.severity,
+        message=(row.message if is_confirmed else row.unconfirmed_message).format(**fields),
+        details=details,
+        command=row.command.format(**fields).rstrip(),
+        subjects=subjects,
+        since_ms=since_ms,
+        due_at_ms=None if grace_ms is None else since_ms + grace_ms,
+        silenced_until_ms=until_ms if until_ms > evidence.now_ms else 0,
+        is_unconfirmed=not is_confirmed,
+    )
+
+
+def describe_progress(context: RuleContext, request: FailoverRequest) -> str:
+    """Return a message that describes the progress of an operator's pending failover request."""
+    target, resource = context.state.nodes.get(request.target), context.address.resource
+    progress = target.report.request if target and target.report else None
+    target_name = context.node_name(request.target)
+    if progress is None:
+        return f"{target_name} has not seen the request yet"
+    # In the "seen" state, the target knows of the request but has not started the move yet.
+    if progress.state == "seen":
+        return f"{target_name} is waiting until Pacemaker is ready to move {resource}"
+    nodes = context.state.verified_nodes.values()
+    resource_states = sorted((node.name, context.resource_state(node)) for node in nodes)
+    summary = join_names(f"{status} on {name}" for name, status in resource_states)
+    return f"Pacemaker is moving the service to {target_name}: {resource} is {summary}"

@@ -1,0 +1,330 @@
+"""Check whether a standby node is ready to take over one floating IP.
+
+`check_readiness` is the entry point. The functions take a `RuleContext`, which holds the cluster
+state, the IP and the current time. Some also take the `Ec2Findings` from the last check of EC2.
+
+Terms:
+
+- The *holder* is the node that the arbiter has assigned the IP to. During a move, it is the move's
+  target. Every other node is a *standby node*.
+- The *resource* is the Pacemaker resource that the IP follows.
+- A node *claims* the IP by reporting that Pacemaker is starting or running the resource there.
+- A node *suspects* a peer after it loses contact with that peer in Corosync.
+- A *failover request* is an operator's request to move the service to a specific node.
+- A *dry run* asks EC2 whether a move of the IP to a node would be allowed, without moving the IP.
+
+Each node reports `could_run`, which is whether Pacemaker would run the service there if it were
+banned from all other nodes. That does not cover quorum and fencing after a failure of the holder,
+and it does not show which node Pacemaker would choose.
+
+Functions whose names end in `_reason` return a phrase that follows a node's name in a message, such
+as "is in standby mode".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field, replace
+
+from eip_contract.fencing import FAILED, PENDING, REQUIRED
+from eip_contract.report import ResourceState
+from eip_contract.state import OverlayIp
+
+from eip_arbiter.decision import liveness
+from eip_arbiter.decision.context import RuleContext
+from eip_arbiter.decision.models import Address, ClusterState, LastReport, Node
+from eip_arbiter.health.models import Ec2Findings
+from eip_arbiter.text import join_names, sanitize
+
+JOINED_STATES = ("online", "standby", "maintenance")
+"""The states of a node that has finished joining, so that Pacemaker shows the cluster reliably."""
+_FENCING_MESSAGES = {
+    FAILED: "Pacemaker failed to fence {node}",
+    PENDING: "Pacemaker is fencing {node}",
+    REQUIRED: "Pacemaker must fence {node} before it recovers resources",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Readiness:
+    """Whether a standby node is ready to take over a floating IP.
+
+    Attributes:
+        verdict: "yes", "no" or "unknown".
+        node_reasons: Why a standby node cannot take over, by instance ID. Each reason is a phrase
+            that follows the node's name. Nodes that are ready have no entry.
+        blocking_nodes: The instance IDs of the standby nodes that keep the verdict from being
+            "yes".
+        reason: A sentence that explains the verdict beyond `node_reasons`, or "" if there is none.
+    """
+
+    verdict: str = "yes"
+    node_reasons: Mapping[str, str] = field(default_factory=dict)
+    blocking_nodes: Collection[str] = ()
+    reason: str = ""
+
+
+# The condition of individual nodes.
+
+
+def keep_confirmed_members(state: ClusterState) -> ClusterState:
+    """Return the state in which the instances that only claim to have joined are unverified.
+
+    Any tagged instance can make that claim. Health checks use this state, so that such an
+    instance's reports can neither hide a problem nor cause one. A holder is always verified.
+    """
+    return replace(state, membership=replace(state.membership, joining=()))
+
+
+def list_standby_nodes(context: RuleContext) -> list[Node]:
+    """Return all cluster members except the IP's holder, sorted by name."""
+    nodes = (node for node in context.state.verified_nodes.values() if node is not context.holder)
+    return sorted(nodes, key=lambda node: (node.name, node.instance_id))
+
+
+def list_reachable_reports(context: RuleContext) -> list[LastReport]:
+    """Return the last report of each cluster member that is currently reachable."""
+    nodes = context.state.verified_nodes.values()
+    return [node.report for node in nodes if node.report and not unreachable_reason(context, node)]
+
+
+def list_witness_reports(context: RuleContext) -> list[LastReport]:
+    """Return the reports that count as evidence about other nodes and about the whole cluster."""
+    reports = list_reachable_reports(context)
+    return [report for report in reports if report.pacemaker_state in JOINED_STATES]
+
+
+def describe_fencing(
+    context: RuleContext, states: Collection[str] = _FENCING_MESSAGES
+) -> list[str]:
+    """Return a message for each node whose fencing a peer reports in one of the `states`."""
+    messages = {
+        _FENCING_MESSAGES[state].format(node=name)
+        for report in list_witness_reports(context)
+        for name, state in report.fencing.items()
+        if state in states and name != report.node_name
+    }
+    return sorted(messages)
+
+
+def get_reported_resource(context: RuleContext, node: Node) -> ResourceState:
+    """Return the status of the IP's resource from the node's last report.
+
+    If the node has not reported on the resource, the result has the state "unknown" and a duration
+    of 0.
+    """
+    resources = node.report.resources if node.report else {}
+    return resources.get(context.address.resource, ResourceState("unknown", 0))
+
+
+def not_ready_reason(
+    context: RuleContext, node: Node, findings: Ec2Findings | None = None
+) -> str | None:
+    """Return why the node is not ready to take over the IP, or None if it is ready.
+
+    Moving the IP to a node can displace an Elastic IP that the node already has. The arbiter still
+    fails over to such a node as a last resort, but the node counts as not ready, so that operators
+    are warned. Failed EC2 dry runs are considered only if `findings` is given.
+    """
+    dry_run_error = findings.dry_run_errors.get(node.instance_id) if findings else None
+    reason = (
+        unreachable_reason(context, node)
+        or context.cannot_start_reason(node)
+        or context.unsuitable_reason(node)
+        or partitioned_reason(context, node)
+        or (None if context.is_claiming(node) else cannot_run_reason(context, node))
+        or context.cannot_take_over_reason(node)
+    )
+    if dry_run_error and not reason:
+        return f"cannot get the floating IP: an EC2 dry run failed with {sanitize(dry_run_error)}"
+    return reason
+
+
+def unreachable_reason(context: RuleContext, node: Node) -> str | None:
+    """Return why the node is considered unreachable, or None if it is reachable.
+
+    A node is unreachable if its report is overdue, if EC2 shows it as shutting down or off, or if a
+    peer has lost contact with it since its last report. The last condition detects a failure
+    sooner, because a peer usually notices the failure before the node's next report is overdue.
+    """
+    if not context.is_fresh(node) or liveness.shutdown_state(node):
+        return context.unavailable_reason(node)
+    peer = liveness.find_suspecting_peer(context.state, node, context.now_ms)
+    return f"has not reported since {peer.name} lost contact with it" if peer else None
+
+
+def offline_reason(context: RuleContext, node: Node) -> str | None:
+    """Return why the node does not report as a member that has finished joining, or None."""
+    return unreachable_reason(context, node) or context.unavailable_reason(
+        node, JOINED_STATES, allow_unhealthy=True
+    )
+
+
+def partitioned_reason(context: RuleContext, node: Node) -> str | None:
+    """Return a reason if the node has lost both quorum and contact with the holder.
+
+    The result is None if the node has quorum or can reach the holder. The result is also None if
+    the holder is missing, is unreachable or lacks quorum itself.
+    """
+    holder = context.holder
+    members = node.report.members if node.report else ()
+    if holder is None or holder.name in members or unreachable_reason(context, holder):
+        return None
+    is_isolated = context.is_in_minority(node) and not context.is_in_minority(holder)
+    return f"cannot reach {holder.name} and has no quorum" if is_isolated else None
+
+
+def cannot_run_reason(context: RuleContext, node: Node) -> str | None:
+    """Return a reason if Pacemaker would not run the IP's resource on the node, or else None."""
+    reported = get_reported_resource(context, node)
+    if reported.could_run is not False:
+        return None
+    fact = f"Pacemaker would not run {context.address.resource} on {node.name}"
+    failure = f", and {name} failed on {node.name}" if (name := reported.failed_resource) else ""
+    return f"is not eligible: {fact}{failure}"
+
+
+def get_current_failure(context: RuleContext, node: Node) -> str:
+    """Return the name of a failed resource on a node that cannot run the service, or "".
+
+    Pacemaker keeps the record of a failure until a cleanup, even if it has recovered the resource.
+    The record alone is therefore no fault.
+    """
+    reported = get_reported_resource(context, node)
+    is_current = reported.could_run is False or reported.state == "failed"
+    return reported.failed_resource if is_current else ""
+
+
+def is_split_from_holder(context: RuleContext, node: Node) -> bool:
+    """Return True if the node is in a split-brain with the IP's holder.
+
+    Such a node is still reporting, and acts as if it were allowed to run the service without the
+    holder.
+    """
+    report, holder_name = node.report, context.node_name(context.address.holder)
+    if report is None or unreachable_reason(context, node):
+        return False
+    has_lost_holder = holder_name not in report.members and report.pacemaker_state == "online"
+    # The node is in a split-brain if the arbiter has already recorded its claim as one. A node that
+    # has lost contact with the holder also counts, unless the node has lost quorum too, because
+    # Pacemaker does not start the service without quorum.
+    return node.instance_id == context.address.split_brain_claimant or (
+        has_lost_holder and not partitioned_reason(context, node)
+    )
+
+
+# Failover readiness.
+
+
+def is_externally_managed(context: RuleContext) -> bool:
+    """Return True if another resource agent moves the IP, as it does before `eip-agent setup`."""
+    reports = list_reachable_reports(context)
+    return any(context.address.resource in report.externally_managed for report in reports)
+
+
+def is_resource_unknown(context: RuleContext) -> bool:
+    """Return True if the IP has never had a resource. After a grant, it counts as deleted."""
+    nodes = filter(context.is_fresh, context.state.verified_nodes.values())
+    is_missing = any(get_reported_resource(context, node).is_missing for node in nodes)
+    return is_missing and not (context.address.rule or context.holder)
+
+
+def is_set_up(context: RuleContext) -> bool:
+    """Return True if the IP has a resource, and no other resource agent moves the IP."""
+    return not (is_externally_managed(context) or is_resource_unknown(context))
+
+
+def check_readiness(context: RuleContext, findings: Ec2Findings) -> Readiness:
+    """Return whether a standby node could run the service and get the IP."""
+    standbys = list_standby_nodes(context)
+    node_reasons = {
+        node.instance_id: reason
+        for node in standbys
+        if (reason := not_ready_reason(context, node, findings))
+    }
+    ready = [node for node in standbys if node.instance_id not in node_reasons]
+    result = Readiness("no", node_reasons)
+    if blocker := _describe_failover_blocker(context, findings):
+        return replace(result, reason=blocker)
+    if not ready:
+        return replace(result, blocking_nodes=tuple(node_reasons))
+    # Pacemaker chooses among the nodes without regard to the IP, and the service then stays there.
+    if unusable := [n.instance_id for n in standbys if _might_run_without_ip(context, n, findings)]:
+        return replace(result, verdict="unknown", blocking_nodes=unusable)
+    reason = ""
+    if not any(
+        context.is_claiming(n) or get_reported_resource(context, n).could_run for n in ready
+    ):
+        question = f"whether Pacemaker would run {context.address.resource} there"
+        reason = f"{ready[0].name} has not reported {question}"
+    if findings.describe_error:
+        error = sanitize(findings.describe_error)
+        reason = f"The location of the floating IP could not be read from EC2: {error}"
+    return replace(result, verdict="unknown" if reason else "yes", reason=reason)
+
+
+def _might_run_without_ip(context: RuleContext, node: Node, findings: Ec2Findings) -> bool:
+    """Return True if Pacemaker might start the service on a node that cannot get the IP."""
+    is_excluded = context.cannot_start_reason(node) or cannot_run_reason(context, node)
+    is_unusable = context.ineligible_reason(node) or node.instance_id in findings.dry_run_errors
+    return bool(is_unusable and not is_excluded)
+
+
+def _describe_failover_blocker(context: RuleContext, findings: Ec2Findings) -> str | None:
+    """Return why a failover to any node would fail, or None if there is no such general reason."""
+    address = context.address
+    if findings.is_untagged:
+        return describe_untagged_address(address)
+    if obstacle := _describe_unfinished_move(context) or _describe_pacemaker_obstacle(context):
+        return obstacle
+    if not list_standby_nodes(context):
+        return _describe_missing_standby(context.state)
+    if context.holder is None:
+        stay_reason = liveness.in_use_reason(context.state, address, context.now_ms)
+        unrequested = f"have not requested {address.ip} yet, so the arbiter has not moved it"
+        return f"The nodes {stay_reason or unrequested}"
+    nodes = [node for node in context.state.verified_nodes.values() if context.is_fresh(node)]
+    for node in nodes:
+        # Reports identify peers by name, so the arbiter cannot distinguish two nodes that have the
+        # same name. A duplicate name therefore counts as a blocker.
+        instance_ids = sorted(other.instance_id for other in nodes if other.name == node.name)
+        if len(instance_ids) > 1:
+            return f"{join_names(instance_ids)} both report as {node.name}"
+    return None
+
+
+def _describe_missing_standby(state: ClusterState) -> str:
+    # An instance becomes a member as soon as a peer names it, even if its reports are rejected.
+    if missing := sorted(set(state.membership.members) - state.nodes.keys()):
+        return f"{missing[0]} has not registered, and may lack the eip-arbiter:cluster tag"
+    return "The cluster has no other node"
+
+
+def describe_untagged_address(address: Address) -> str:
+    """Return which tag is missing if the search by tag does not find a floating IP."""
+    overlay = address.floating_ip
+    if not isinstance(overlay, OverlayIp):
+        return f"{address.ip} has lost its eip-arbiter:cluster tag or was released"
+    keys = f"eip-arbiter:routes or eip-arbiter:route:{overlay.destination}"
+    return f"{address.ip} has lost its {keys} tag on {join_names(overlay.route_table_ids)}"
+
+
+def _describe_unfinished_move(context: RuleContext) -> str | None:
+    """Return why a move of the IP is waiting or overdue, or None if there is no such move."""
+    address, target = context.address, context.node_name(context.address.holder)
+    if node := context.move_blocked_by:
+        return (
+            f"The move to {target} is waiting, because {target} is not running {address.resource} "
+            f"and {node.name} may be running it"
+        )
+    elapsed_ms = context.now_ms - address.changed_at_ms
+    is_overdue = context.is_moving and elapsed_ms >= context.policy.move_timeout_ms
+    return f"EC2 has not confirmed the move to {target}" if is_overdue else None
+
+
+def _describe_pacemaker_obstacle(context: RuleContext) -> str | None:
+    """Return why Pacemaker would not recover the service on any node, or None."""
+    holder = context.holder
+    if holder and holder.report and holder.report.pacemaker_state == "maintenance":
+        return f"{holder.name} is in maintenance mode"
+    return next(iter(describe_fencing(context, [FAILED])), None)

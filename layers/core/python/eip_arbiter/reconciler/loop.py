@@ -1,0 +1,516 @@
+"""Check every cluster once a minute.
+
+The arbiter, which decides where each floating IP belongs, normally runs only when a node sends a
+report. The reconciler covers the cases in which no report arrives. For each cluster, it applies the
+EC2 tags, evaluates the arbiter's rules, repairs drift, and sends alerts. At the end of a run, it
+makes the EC2 dry runs that are due.
+
+Terms used in this module:
+
+- An *address* is a floating IP. It is either an Elastic IP, which maps to the node's private IP at
+  a configured index, or an *overlay IP*, which is a route in VPC route tables and has no index.
+- The *holder* of an address is the node that the arbiter has assigned it to. The address's *term*
+  is a counter that increases with each assignment.
+- A node *claims* an address by reporting that Pacemaker wants the address on that node.
+- *Drift* means that EC2 has an address somewhere other than on its holder.
+- A *run* is one invocation of the reconciler.
+- A *silence* is an operator's request to suppress the alerts about a problem.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from typing import Any
+
+from eip_contract.report import ReportRejected
+from eip_contract.state import AddressId
+
+from eip_arbiter.arbitration.arbiter import Arbiter
+from eip_arbiter.arbitration.discovery import Discovery
+from eip_arbiter.arbitration.history import build_standalone_entry
+from eip_arbiter.arbitration.notifications import HEARTBEAT, Notification
+from eip_arbiter.decision.context import RuleContext
+from eip_arbiter.decision.fallback import find_possible_mover
+from eip_arbiter.decision.liveness import (
+    FIRST_REPORT_WAIT_MS,
+    is_moved_externally,
+    receiving_since_ms,
+)
+from eip_arbiter.decision.models import (
+    ClusterState,
+    Node,
+    Policy,
+    describe_location,
+    list_targets,
+)
+from eip_arbiter.decision.rules import find_adoption
+from eip_arbiter.health.checker import ClusterHealth, ClusterRecord, HealthChecker
+from eip_arbiter.health.models import CRITICAL, WARNING, CheckResult, Ec2Findings, Ec2Reader
+from eip_arbiter.health.serving import DESCRIBE_LAG_MS
+from eip_arbiter.ports import (
+    Association,
+    Ec2Error,
+    FailureKind,
+    LambdaContext,
+    StoreError,
+    TaggedAddresses,
+    TagScan,
+    Telemetry,
+)
+from eip_arbiter.reconciler import dry_runs
+from eip_arbiter.reconciler.alerts import build_move_summary, update_alerts, update_assignments
+from eip_arbiter.reconciler.delivery import CheckStore, Delivery, Mailer, enqueue
+from eip_arbiter.reconciler.lost_tags import update_lost_tags
+
+RUN_TIME_LIMIT_MS = 40_000
+"""The time into a run after which no cluster check starts, so that the run does not time out."""
+DELIVERY_TIME_LIMIT_MS = 47_000
+"""The time into a run after which the remaining notifications are left to the next run."""
+RUN_TIMEOUT_MS = 55_000
+"""The function's timeout in template.yaml. A run that crashes excludes other runs for this long."""
+HISTORY_ENTRIES_READ = 30
+"""How many history entries are searched for the reason of a move."""
+DRY_RUN_TIME_LIMIT_MS = 28_000
+"""The time into a run after which no dry run starts, because it can take as long as a real move."""
+
+Associations = Mapping[AddressId, Association | None]
+"""Where EC2 has each address, by `Address.id`. None means that the address is not associated."""
+
+
+# Tags and drift.
+
+
+@dataclass(frozen=True)
+class RegionTags:
+    """The tagged addresses and instances of the region, as read at the start of a run.
+
+    Attributes:
+        addresses: The tagged addresses, or None if they could not be read.
+        instances: The cluster ID and the EC2 data of each tagged instance, by instance ID, or None
+            if they could not be read.
+        error: The error that prevented either read, if any.
+    """
+
+    addresses: TagScan | None
+    instances: Mapping[str, tuple[str, Node]] | None
+    error: Ec2Error | None = None
+
+    @cached_property
+    def owners(self) -> Mapping[AddressId, str]:
+        """Return the cluster that each address is tagged for, by `Address.id`."""
+        clusters = self.addresses.clusters if self.addresses else {}
+        return {
+            address_id: cluster_id
+            for cluster_id, tagged in clusters.items()
+            for address_id in tagged.associations
+        }
+
+    def find_retagged_addresses(self, state: ClusterState) -> frozenset[AddressId]:
+        """Return the IDs of this cluster's addresses that are now tagged for another cluster."""
+        return frozenset(
+            address.id
+            for address in state.addresses.values()
+            if self.owners.get(address.id) not in (None, state.cluster_id)
+        )
+
+
+def read_tags(ec2: Ec2Reader, telemetry: Telemetry) -> RegionTags:
+    """Read the tagged addresses and instances of the region.
+
+    An EC2 error is logged and returned in the result, so that the run can continue without tags.
+    """
+    addresses = None
+    try:
+        addresses = ec2.scan_tags()
+        for kind, message in addresses.describe_errors.items():
+            telemetry.error("Tag scan failed for an address kind", kind=kind, error=message)
+        return RegionTags(addresses, ec2.describe_tagged_nodes())
+    except Ec2Error as error:
+        telemetry.error("Tag scan failed", error=str(error))
+        return RegionTags(addresses, None, error)
+
+
+def sync_with_tags(
+    state: ClusterState, tags: RegionTags, tagged: TaggedAddresses, discovery: Discovery
+) -> tuple[ClusterState, tuple[str, ...] | None]:
+    """Update a cluster's stored nodes and addresses to match their EC2 tags.
+
+    Args:
+        state: The stored cluster.
+        tags: The tags of the whole region.
+        tagged: The addresses that are tagged for this cluster.
+        discovery: Writes the changes.
+
+    Returns:
+        A tuple. The first element is the newest state. The second element has one message for each
+        tag that was not applied, and is None if an EC2 error prevented the comparison.
+    """
+    try:
+        if tags.instances is not None:
+            state = discovery.sync_nodes(state, tags.instances, tagged.addresses)
+        addresses = discovery.mark_addresses_in_use(state, tagged.addresses)
+        return discovery.sync_addresses(state, addresses, tags.find_retagged_addresses(state))
+    except ReportRejected as error:
+        return state, (str(error),)
+    except Ec2Error as error:
+        discovery.telemetry.error(
+            "Tag sync failed; will retry", cluster=state.cluster_id, error=str(error)
+        )
+        return state, None
+
+
+def describe_wrong_location(context: RuleContext, associations: Associations) -> str:
+    """Describe where EC2 has a misplaced address, or return "" if it is not known to be misplaced.
+
+    The result completes the phrase "EC2 showed it ...", for example with "on eni-0abc" or "as
+    unassigned". It is "" shortly after a change, because EC2's Describe calls lag behind.
+
+    During a move, the address counts as misplaced in only one case: the move is on hold because its
+    target is not running the service, but EC2 already has the address on that target.
+    """
+    address, holder = context.address, context.holder
+    has_just_changed = context.now_ms - address.changed_at_ms < DESCRIBE_LAG_MS
+    if holder is None or has_just_changed or address.id not in associations:
+        return ""
+    actual = associations[address.id]
+    if context.is_moving:
+        location = actual.interface_id if actual and context.move_blocked_by else ""
+        has_arrived = holder.interface_id in list_targets(location)
+        return f"on {describe_location(location)}" if has_arrived else ""
+    if actual is None or actual.interface_id != holder.interface_id:
+        return f"on {describe_location(actual.interface_id)}" if actual else "as unassigned"
+    # If the holder's interface is unsuitable for the address, there is no private IP to expect.
+    expected_ip = holder.private_ip(address.floating_ip)
+    is_correct = holder.interface_problem(address.floating_ip) or actual.private_ip == expected_ip
+    return "" if is_correct else f"on {actual.private_ip} instead of {expected_ip}"
+
+
+def repair_drift(arbiter: Arbiter, state: ClusterState, associations: Associations) -> ClusterState:
+    """Move back the misplaced addresses whose holders cannot detect the drift themselves.
+
+    A holder notices in its instance metadata when an Elastic IP has left the instance, and rule
+    R080 then moves the IP back. This function handles the two cases that the metadata does not
+    show: a changed route of an overlay IP, and an Elastic IP on the wrong private IP of the holder.
+    The second case occurs when an operator associates the IP by instance ID only.
+
+    An address that has been moved to a node that also runs the service stays there (rule R081).
+
+    Returns:
+        The newest state.
+    """
+    for resource in state.addresses:
+        address = state.addresses[resource]  # An earlier repair might have replaced `state`.
+        context = RuleContext(state, address, arbiter.policy, arbiter.clock())
+        location = describe_wrong_location(context, associations)
+        if not location or not context.holder or context.is_moving or address.is_location_assumed:
+            continue
+        # Leave the address alone if another resource agent, such as awseip, or a node's fallback
+        # might have moved the address on purpose.
+        if is_moved_externally(context.holder, resource) or find_possible_mover(context):
+            continue
+        actual = associations.get(address.id)
+        is_on_holder = actual and actual.interface_id == context.holder.interface_id
+        if adoption := find_adoption(context, actual.interface_id if actual else ""):
+            state = arbiter.commit(state, address, adoption)
+        # A misplaced address that is on the holder's interface has the wrong private IP.
+        elif is_on_holder or (address.is_overlay_ip and context.is_claiming(context.holder)):
+            state = arbiter.restore_address(state, resource, f"EC2 showed it {location}")
+    return state
+
+
+def find_ec2_faults(
+    state: ClusterState, scan: TagScan, policy: Policy, now_ms: int
+) -> dict[str, Ec2Findings]:
+    """Return the findings for each address that is misplaced, untagged or unreadable in EC2."""
+    associations, faults = scan.for_cluster(state).associations, {}
+    for resource, address in state.addresses.items():
+        context = RuleContext(state, address, policy, now_ms)
+        findings = Ec2Findings(
+            wrong_location=describe_wrong_location(context, associations),
+            is_untagged=address.id not in associations,
+            describe_error=scan.describe_errors.get(address.kind, ""),
+        )
+        if findings != Ec2Findings():
+            faults[resource] = replace(findings, at_ms=now_ms)
+    return faults
+
+
+# The run over all clusters.
+
+
+@dataclass(frozen=True)
+class Reconciler:
+    """The Lambda handler that checks all clusters.
+
+    Attributes:
+        arbiter: Evaluates the rules, and provides the state store, the notifier and the clock.
+        ec2: Reads tags and makes dry runs.
+        fleet_store: Reads all clusters, and stores the results of the checks.
+        gauges: Publishes the stack's metrics, given their values by name.
+        sleep: Waits for a number of seconds.
+        mailer: Sends the run's email.
+        cli_options: The command-line options to add to the commands that alerts suggest.
+    """
+
+    arbiter: Arbiter
+    ec2: Ec2Reader
+    fleet_store: CheckStore
+    gauges: Callable[[Mapping[str, float]], None]
+    sleep: Callable[[float], None]
+    mailer: Mailer
+    cli_options: str = ""
+
+    def __call__(self, _event: Any, context: LambdaContext) -> dict[str, int]:
+        """Handle a scheduled invocation by calling `run`, and return its result.
+
+        AWS errors propagate and fail the invocation. The next run repeats the checks, and
+        `ArbiterAlarm` fires after three failed runs.
+        """
+        arbiter = self.arbiter.for_invocation(context.get_remaining_time_in_millis())
+        return replace(self, arbiter=arbiter).run()
+
+    def run(self) -> dict[str, int]:
+        """Check every cluster once, and publish the metrics.
+
+        If the tag scan or the check of one cluster fails, the remaining clusters are still checked,
+        and the first error is raised at the end.
+
+        Returns:
+            The number of checked clusters under "clusters", and the number of addresses that are
+            not ready for an automatic failover under "not_ready". Both are 0 if another run is in
+            progress, as when EventBridge delivers the schedule's event twice.
+        """
+        start_ms = self.arbiter.clock()
+        if not self.fleet_store.begin_run(start_ms, start_ms + RUN_TIMEOUT_MS):
+            self.arbiter.telemetry.info("Run skipped; another run is in progress")
+            return {"clusters": 0, "not_ready": 0}
+        try:
+            return self._check_clusters(start_ms)
+        finally:
+            with suppress(StoreError):  # The exclusion expires before the next scheduled run.
+                self.fleet_store.end_run(start_ms)
+
+    def _check_clusters(self, start_ms: int) -> dict[str, int]:
+        arbiter = self.arbiter
+        # An external monitor can use the heartbeat event to detect that the reconciler has stopped.
+        # The event is sent before the checks, whose duration varies, so that it arrives at the same
+        # second of each minute.
+        arbiter.notifier.enqueue(Notification(HEARTBEAT, {"at_ms": start_ms}))
+        arbiter.notifier.flush()
+        tags = read_tags(self.ec2, arbiter.telemetry)
+        known_ids = self.fleet_store.list_cluster_ids()
+        cluster_ids = sorted(known_ids | set(tags.owners.values()))
+        run = _Run(self, tags)
+        checked, errors = list[ClusterHealth](), list[Exception]()
+        unchecked = 0
+        for position, record in enumerate(self._read_clusters(cluster_ids, start_ms)):
+            pending = len(cluster_ids) - position
+            if arbiter.clock() - start_ms > RUN_TIME_LIMIT_MS:
+                unchecked += pending
+                skipped = f"skipped {pending} of {len(cluster_ids)} clusters"
+                arbiter.telemetry.error(
+                    "Out of time; some clusters were not checked",
+                    details=f"{skipped}; increase the MemorySize of Reconciler in template.yaml",
+                )
+                break
+            try:
+                checked += run.check(record)
+            except Exception as error:  # noqa: BLE001 - raised after the other clusters are checked
+                unchecked += 1
+                errors.append(error)
+                message = f"{type(error).__name__}: {error}"
+                arbiter.telemetry.error(
+                    "Cluster check failed", cluster=record.cluster_id, error=message
+                )
+        Delivery(
+            arbiter.notifier,
+            self.mailer,
+            self.fleet_store,
+            arbiter.telemetry,
+            has_time=lambda: arbiter.clock() - start_ms < DELIVERY_TIME_LIMIT_MS,
+        ).deliver(run.results)
+        current_ids = (known_ids | {health.cluster_id for health in checked}) - run.retired_ids
+        if current_ids != known_ids:
+            self.fleet_store.save_cluster_ids(current_ids)
+        counts = Counter(health.severity for health in checked)
+        # If the tag scan failed, no cluster was checked fully, so all count as unchecked. The count
+        # is at least 1, because the scan might have missed a cluster that is not known yet.
+        unchecked = max(len(cluster_ids), 1) if tags.error else unchecked
+        self.gauges({"Down": counts[CRITICAL], "AtRisk": counts[WARNING], "Unchecked": unchecked})
+        # The dry runs come last, so that a slow EC2 API cannot delay an alert.
+        run.make_dry_runs(has_time=lambda: arbiter.clock() - start_ms < DRY_RUN_TIME_LIMIT_MS)
+        if errors or tags.error:
+            raise tags.error or errors[0]
+        not_ready = sum(ip.failover != "yes" for health in checked for ip in health.addresses)
+        return {"clusters": len(checked), "not_ready": not_ready}
+
+    def _read_clusters(self, cluster_ids: list[str], start_ms: int) -> Iterator[ClusterRecord]:
+        """Yield the record of each cluster. Clusters whose reports might be outdated come last.
+
+        If a cluster's reports have stopped or have only just resumed, the arbiter itself might have
+        been down until this run began. The nodes therefore get one report interval before the
+        cluster is read again. A cluster that is already known to be down does not need that wait.
+        """
+        clock, deferred_ids = self.arbiter.clock, []
+        for record in self.fleet_store.read_clusters(cluster_ids):
+            since_ms = receiving_since_ms(record.state, clock()) if record.state else 0
+            if clock() - since_ms < FIRST_REPORT_WAIT_MS and not record.last_check.down_resources:
+                deferred_ids.append(record.cluster_id)
+            else:
+                yield record
+        if deferred_ids:
+            self.sleep(max(0, start_ms + FIRST_REPORT_WAIT_MS - clock()) / 1000)
+            yield from self.fleet_store.read_clusters(deferred_ids)
+
+
+@dataclass(frozen=True)
+class _Run:
+    """Checks individual clusters, using the data that all clusters share during one run.
+
+    Attributes:
+        reconciler: The reconciler that started the run.
+        tags: The tags that were read at the start of the run.
+        retired_ids: The clusters that have no address, no problem and nothing to send. Later runs
+            skip these clusters until an address is tagged for them again.
+        results: The stored result of each checked cluster, by cluster ID.
+        due_states: The clusters whose dry runs are due.
+    """
+
+    reconciler: Reconciler
+    tags: RegionTags
+    retired_ids: set[str] = field(default_factory=set)
+    results: dict[str, CheckResult] = field(default_factory=dict)
+    due_states: list[ClusterState] = field(default_factory=list)
+
+    def check(self, record: ClusterRecord) -> list[ClusterHealth]:
+        """Check one cluster, and store the result together with the notifications to send.
+
+        Returns:
+            A list with the cluster's health as its only item. The list is empty if the cluster has
+            no stored state, because it belongs to another stack or no node has reported yet.
+        """
+        arbiter, fleet_store = self.reconciler.arbiter, self.reconciler.fleet_store
+        state, previous = record.state, record.last_check
+        if state is None and not record.is_missing:
+            # The batch read failed for this cluster. Read it separately, so that an error affects
+            # only this cluster.
+            state = arbiter.store.read(record.cluster_id)
+            previous = fleet_store.read_last_check(record.cluster_id)
+        if state is None:
+            return []
+        if state.is_empty:
+            # The cluster has no nodes and no addresses, usually because it was removed. EC2 might
+            # still return its old tags, and a tag sync would then restore it, so skip the sync.
+            result = replace(
+                previous, ec2={}, tag_errors=(), seen_tags=(), lost_tags=(), silences={}
+            )
+        else:
+            state, result = self._reconcile_with_ec2(state, previous)
+        checker = HealthChecker(arbiter.policy, arbiter.clock, self.reconciler.cli_options)
+        health = checker.check_cluster(state, result)
+        result = self._update_notifications(health, state, result, previous)
+        self.results[state.cluster_id] = result
+        has_tags = state.addresses and not self.tags.error
+        if has_tags and dry_runs.is_due(state, result, arbiter.clock()):
+            self.due_states.append(state)
+        has_unsent = result.unsent_events or result.unsent_emails
+        if not (health.addresses or health.problems or has_unsent):
+            self.retired_ids.add(health.cluster_id)
+        return [health]
+
+    def make_dry_runs(self, has_time: Callable[[], bool]) -> None:
+        """Make and store the dry runs that are due. The next run alerts about their errors.
+
+        A cluster whose dry runs were skipped or inconclusive is due again in the next run.
+        """
+        arbiter, providers = self.reconciler.arbiter, self.reconciler.ec2.providers
+        for state in self.due_states:
+            if not has_time():
+                return
+            cluster_id, last_check = state.cluster_id, self.results[state.cluster_id]
+            try:
+                result = dry_runs.make_dry_runs(
+                    providers, state, last_check, arbiter.clock(), has_time
+                )
+                self.reconciler.fleet_store.save_dry_runs(cluster_id, result)
+            except (Ec2Error, StoreError) as error:
+                arbiter.telemetry.warning(
+                    "Dry runs did not complete; will retry", cluster=cluster_id, error=str(error)
+                )
+                if isinstance(error, Ec2Error) and error.kind is FailureKind.THROTTLED:
+                    return
+
+    def _reconcile_with_ec2(
+        self, state: ClusterState, previous: CheckResult
+    ) -> tuple[ClusterState, CheckResult]:
+        """Apply the tags, evaluate the rules, repair drift, and check each address in EC2.
+
+        Returns:
+            The newest state and the result of the check. Any part of the result that EC2 could not
+            provide keeps its value from `previous`.
+        """
+        arbiter, scan = self.reconciler.arbiter, self.tags.addresses
+        if scan is None:
+            return arbiter.reconcile(state), previous
+        tagged = scan.for_cluster(state)
+        state, tag_errors = sync_with_tags(state, self.tags, tagged, arbiter.discovery)
+        associations = scan.for_cluster(state).associations
+        state = repair_drift(arbiter, arbiter.reconcile(state), associations)
+        findings = find_ec2_faults(state, scan, arbiter.policy, arbiter.clock())
+        tag_errors = previous.tag_errors if tag_errors is None else tag_errors
+        result = replace(previous, ec2=findings, tag_errors=tag_errors)
+        if self.tags.instances is not None:
+            # `tagged` is not used here, because it has stored addresses if their lookup failed.
+            scanned = scan.clusters.get(state.cluster_id, TaggedAddresses())
+            result = update_lost_tags(result, state, self.tags.instances, scanned)
+        return state, result
+
+    def _update_notifications(
+        self, health: ClusterHealth, state: ClusterState, result: CheckResult, previous: CheckResult
+    ) -> CheckResult:
+        """Store and return the result with the new alert states and their notifications."""
+        arbiter, fleet_store = self.reconciler.arbiter, self.reconciler.fleet_store
+        cluster_id, now_ms = state.cluster_id, arbiter.clock()
+        alerts, notifications = update_alerts(health, previous.alerts, now_ms)
+        assignments = update_assignments(state, previous.assignments)
+        result = replace(result, alerts=alerts, assignments=assignments)
+        result = enqueue(result, notifications, self._summarize_moves(state, result, previous))
+        if result != previous:
+            fleet_store.save_check(cluster_id, result)
+        entries = []
+        # Each entry gets its own timestamp, which keeps the entries in order.
+        for at_ms, notification in enumerate(notifications, start=now_ms):
+            message = "{message} {details}".format_map(notification.detail)
+            arbiter.telemetry.info(
+                "Problem status changed", rule="problem", cluster=cluster_id, details=message
+            )
+            entries.append(build_standalone_entry(state, at_ms, "problem", message))
+        arbiter.write_history(entries)
+        # A problem's silence ends with the problem, so that it cannot hide the next occurrence.
+        current_keys = {cluster_id, *(f"{cluster_id}/{kind}" for kind in alerts)}
+        if ended := result.silences.keys() - current_keys:
+            with suppress(StoreError):  # The next run tries again.
+                fleet_store.save_silences(cluster_id, dict.fromkeys(ended, 0))
+        return result
+
+    def _summarize_moves(
+        self, state: ClusterState, result: CheckResult, previous: CheckResult
+    ) -> list[Notification]:
+        """Return a notification for each floating IP that has moved since the last check."""
+        before = previous.assignments
+        names = [name for name, each in result.assignments.items() if each != before.get(name)]
+        # A first grant is not a move.
+        addresses = [state.addresses[name] for name in names if state.addresses[name].term > 1]
+        history = list(state.outbox)
+        if addresses:
+            with suppress(StoreError):  # An email without the reason is better than a late alert.
+                fleet_store = self.reconciler.fleet_store
+                history += fleet_store.read_history(state.cluster_id, HISTORY_ENTRIES_READ)
+        moves = (
+            build_move_summary(state, ip, before.get(ip.resource), history) for ip in addresses
+        )
+        return [move for move in moves if move]
