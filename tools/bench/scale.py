@@ -42,6 +42,8 @@ class FakeAws:
         self._check_items = defaultdict[str, dict[str, Any]](dict)
         holder = builders.holding(public_ips=(builders.PUBLIC_IP,))
         snapshot = builders.snapshot(holder, builders.standing_by(public_ips=()))
+        # In the first term, the reconciler does not read the history to describe a move.
+        snapshot = snapshot.with_addresses(replace(snapshot.addresses["eip"], term=1))
         (self._address,) = snapshot.addresses.values()
         self._nodes = tuple(snapshot.nodes.values())
         item = encode_state_for_nodes(snapshot) | {"challenge_since_ms": {}, "ec2_events": {}}
