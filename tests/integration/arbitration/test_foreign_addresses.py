@@ -168,7 +168,7 @@ class TestTwoStacks:
     ) -> None:
         local.settle_on_n1(cluster)
         stack = cluster.aws.context.name
-        command = f"--resources {allocation_id(cluster)} --tags Key={TAG_STACK},Value={stack}"
+        command = f"no {TAG_STACK} tag. Run: eip-arbiter join {cluster.id}"
         before = local.query("doctor", cluster)
         tag(local, allocation_id(cluster), TAG_STACK, stack)
         after = local.query("doctor", cluster)

@@ -52,6 +52,7 @@ MAX_METADATA_LAG_SECONDS = 8.0
 _ENVIRONMENT = {
     **dict.fromkeys(("STACK_NAME", "TABLE_NAME", "BUS_NAME"), "simulation"),
     "TOPIC_ARN": "arn:aws:sns:eu-central-1:123456789012:alerts",
+    "NOTIFY_EMAIL": "",
     "RUNBOOK_URL": "",
     "ROUTES": "false",
     "ROUTES_ROLE": "",

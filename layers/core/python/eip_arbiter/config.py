@@ -41,6 +41,7 @@ _REQUIRED_VARIABLES = {
     "TABLE_NAME": (".+", "a name"),
     "BUS_NAME": (".+", "a name"),
     "TOPIC_ARN": ("arn:[^:]+:sns:.+", "the ARN of a topic"),
+    "NOTIFY_EMAIL": (".*", "an email address or empty"),
     "RUNBOOK_URL": (".*", "a URL or empty"),
     "ROUTES": ("true|false", "true or false"),
     "ROUTES_ROLE": (".*", "a role or empty"),
@@ -113,5 +114,5 @@ def read_settings(environment: Mapping[str, str]) -> Settings:
         stack_name=environment["STACK_NAME"],
         topic_arn=environment["TOPIC_ARN"],
         runbook_url=environment["RUNBOOK_URL"],
-        notify_email=environment.get("NOTIFY_EMAIL", ""),
+        notify_email=environment["NOTIFY_EMAIL"],
     )
