@@ -77,6 +77,23 @@ def test_client_notices_nothing_when_aws_is_unreachable(cluster: Cluster) -> Non
     cluster.observe()
 
 
+@scenario("overlay", downtime_seconds=60, **ONE_MOVE)
+def test_route_table_that_lost_its_tags_is_not_left_behind(cluster: Cluster) -> None:
+    """The arbiter may no longer change that table, but the fallback may."""
+    ec2, table = cluster.aws.client("ec2", "lab"), cluster.world.overlays["eip"].tables[-1]
+    tags = ec2.describe_route_tables(RouteTableIds=[table])["RouteTables"][0]["Tags"]
+    ec2.delete_tags(Resources=[table], Tags=tags)
+    cluster.run_reconciler()
+    assert table in cluster.read_status()["message"]
+    assert cluster.request_move().returncode != 0
+    cluster.power_off(cluster.active)
+    cluster.wait_until_served(cluster.standby)
+    with cluster.expect_no_gap():
+        ec2.create_tags(Resources=[table], Tags=tags)
+        cluster.run_reconciler()
+        cluster.observe()
+
+
 @scenario("redis", has_control=True, downtime_seconds=70, **ONE_FENCED_MOVE)
 def test_ip_leaves_fenced_node_that_stays_powered_on(cluster: Cluster) -> None:
     cluster.fencing.use_network_fencing(survivor=cluster.standby)

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
+from eip_arbiter.api.requests import RefusedError
 from eip_arbiter.aws.ec2 import Ec2, Providers
 from eip_arbiter.decision.models import Phase
 from eip_arbiter.health.checker import HealthChecker
@@ -99,6 +100,45 @@ def test_route_is_not_created_when_the_tags_cannot_be_read(
         untagged_table: "",
         **dict.fromkeys(others, "n2"),
     }
+
+
+@pytest.mark.parametrize("keys", [[ROUTE_TAG], [ROUTE_TAG, "eip-arbiter:routes"]])
+def test_move_is_unfinished_until_a_table_gets_its_tags_back(
+    ec2: Any, overlay_cluster: Cluster, routing: LocalArbiter, keys: list[str]
+) -> None:
+    cluster = overlay_cluster
+    untagged, *others = route_to_n1(routing, cluster)
+    tags = ec2.describe_route_tables(RouteTableIds=[untagged])["RouteTables"][0]["Tags"]
+    ec2.delete_tags(Resources=[untagged], Tags=[{"Key": key} for key in keys])
+    build_reconciler(cluster, routing).run()
+    routing.deliver(cluster.report("n1", state="started"))
+    routing.deliver(cluster.stands_by("n2"))
+    with pytest.raises(RefusedError, match=f"MissingRouteTag .{untagged}"):
+        routing.request_failover(cluster, force=True)
+
+    fail_over(routing, cluster)
+    assert cluster.world.route_targets("eip") == {untagged: "n1", **dict.fromkeys(others, "n2")}
+    assert routing.query("status", cluster)["state"] == "down"
+
+    ec2.create_tags(Resources=[untagged], Tags=tags)
+    routing.deliver(cluster.claims("n2", lost=()), after_seconds=11)
+    assert set(cluster.world.route_targets("eip").values()) == {"n2"}
+    assert cluster.address.phase is Phase.SETTLED
+
+
+def test_route_of_an_added_table_is_repaired_right_after_a_move(
+    ec2: Any, overlay_cluster: Cluster, routing: LocalArbiter
+) -> None:
+    cluster = overlay_cluster
+    added = cluster.world.overlays["eip"].tables[0]
+    tags = ec2.describe_route_tables(RouteTableIds=[added])["RouteTables"][0]["Tags"]
+    ec2.delete_tags(Resources=[added], Tags=tags)
+    routing.deliver(cluster.stands_by("n1"))
+    routing.deliver(cluster.claims("n2", lost=()))
+    assert cluster.world.route_targets("eip")[added] == "n1"
+    ec2.create_tags(Resources=[added], Tags=tags)
+    build_reconciler(cluster, routing).run()
+    assert set(cluster.world.route_targets("eip").values()) == {"n2"}
 
 
 def test_throttled_describe_does_not_block_a_move(

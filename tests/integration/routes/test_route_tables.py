@@ -100,17 +100,17 @@ def test_destination_with_shell_syntax_is_reported_without_its_text(
     assert "reboot" not in repr(found)
 
 
-def test_no_route_changes_when_tables_are_untagged_or_tagged_for_another_cluster(
+def test_move_fails_and_skips_tables_that_are_untagged_or_tagged_for_another_cluster(
     ec2: Any, cluster: Cluster, routes: RouteProvider
 ) -> None:
     address = tagged_addresses(routes, cluster)[VIP]
-    first, second, _ = sorted(tables(cluster))
+    first, second, third = sorted(tables(cluster))
     ec2.delete_tags(Resources=[first], Tags=[{"Key": ROUTE_TAG}])
     tag(ec2, second, ROUTE_TAG, "another")
     with pytest.raises(Ec2Error, match=f"is missing .* on {first}, {second}$") as refused:
         routes.associate(get_overlay_ip(address), interface(cluster, "n2"), "")
     assert refused.value.is_definite
-    assert set(cluster.world.route_targets("eip").values()) == {"n1"}
+    assert cluster.world.route_targets("eip") == {first: "n1", second: "n1", third: "n2"}
 
 
 def test_disassociate_keeps_routes_and_associate_recreates_deleted_routes(

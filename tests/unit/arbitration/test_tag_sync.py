@@ -115,10 +115,19 @@ GRANTED_OVERLAY = replace(overlay("vip", "rtb-1,rtb-2"), holder=N1.instance_id, 
 def test_overlay_ip_keeps_its_grant_and_follows_its_route_tables(
     tables: str, resource: str, errors: int
 ) -> None:
-    tagged = overlay(resource, tables)
+    tagged = replace(overlay(resource, tables), untagged_routes={})
     plan = plan_sync(state(GRANTED_OVERLAY), (tagged,))
-    assert plan.addresses == {"vip": replace(GRANTED_OVERLAY, floating_ip=tagged.floating_ip)}
+    expected = replace(GRANTED_OVERLAY, floating_ip=tagged.floating_ip, is_location_assumed=True)
+    assert plan.addresses == {"vip": expected}
     assert (list_change_kinds(plan), len(plan.tag_errors)) == (["route_tables_changed"], errors)
+
+
+@pytest.mark.parametrize("untagged", [None, {"rtb-2": ("key",), "rtb-9": ("key",)}])
+def test_untagged_table_stays_unless_its_route_is_known_to_be_deleted(
+    untagged: dict[str, tuple[str, ...]] | None,
+) -> None:
+    tagged = replace(overlay("vip", "rtb-1"), untagged_routes=untagged)
+    assert plan_sync(state(GRANTED_OVERLAY), (tagged,)).addresses == {"vip": GRANTED_OVERLAY}
 
 
 def test_another_destination_for_an_overlay_resource_is_a_mismatch() -> None:

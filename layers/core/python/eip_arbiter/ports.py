@@ -348,6 +348,11 @@ class TagScan:
             if address.kind in self.describe_errors:
                 addresses.append(address)
                 associations[address.id] = _get_stored_association(state, address)
+            elif address.is_overlay_ip:
+                # The stored IP has another ID if it includes a table that has lost its tags.
+                for each in tagged.addresses:
+                    if each.ip == address.ip and each.untagged_routes:
+                        associations[address.id] = associations[each.id]
         return TaggedAddresses(tuple(addresses), associations)
 
 

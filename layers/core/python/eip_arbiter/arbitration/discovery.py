@@ -612,6 +612,14 @@ def _keep_stored_values(state: ClusterState, tag: Address) -> Address:
     # An Elastic IP with the same ID can differ only in its private IP index.
     if TAG_PRIVATE_IP_INDEX in tag.absent_tags and stored.id == tag.id:
         tag = replace(tag, floating_ip=stored.floating_ip)
+    if isinstance(old := stored.floating_ip, OverlayIp) and isinstance(
+        new := tag.floating_ip, OverlayIp
+    ):
+        # Clients still use the route of a table that has lost its tags. If the table were dropped,
+        # a move would succeed without them. An operator retires a table by deleting its route.
+        routed_ids = old.route_table_ids if tag.untagged_routes is None else tag.untagged_routes
+        table_ids = {*new.route_table_ids, *(set(old.route_table_ids) & set(routed_ids))}
+        tag = replace(tag, floating_ip=replace(new, route_table_ids=tuple(sorted(table_ids))))
     return tag
 
 
@@ -665,8 +673,10 @@ def _update_address(plan: SyncPlan, stored: Address, tag: Address) -> None:
     has_moved = (stored.interface_id, stored.is_foreign) != (tag.interface_id, tag.is_foreign)
     if isinstance(tag.floating_ip, OverlayIp) and stored.floating_ip != tag.floating_ip:
         # An overlay IP's route tables have changed. Apply that even if other tags mismatch, because
-        # otherwise a move would skip a new table or be denied for a table that lost its tag.
-        located = replace(located, floating_ip=tag.floating_ip)
+        # otherwise a move would skip a new table or fail for a retired table. The route in a new
+        # table can point anywhere, so rule R080 must check the IP's location.
+        is_assumed = stored.holder is not None
+        located = replace(located, floating_ip=tag.floating_ip, is_location_assumed=is_assumed)
         tables = ",".join(tag.floating_ip.route_table_ids)
         plan.record(TagChange.ROUTE_TABLES_CHANGED, located, f"now uses the route tables {tables}")
     elif has_moved and not stored.rule:

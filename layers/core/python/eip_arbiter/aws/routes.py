@@ -24,6 +24,7 @@ import tempfile
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from concurrent.futures import Executor, ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from ipaddress import ip_address, ip_network
 from pathlib import Path
@@ -193,16 +194,18 @@ class TaggedOverlayIp:
             interface_id=association.interface_id if association else None,
         )
 
-    def describe_untagged_routes(self, vpc_tables: Iterable[RouteTableTypeDef]) -> Iterator[str]:
-        """Yield a message for each table of the VPC whose route to the IP would not be moved."""
-        destination = self.overlay.destination
+    def find_untagged_routes(
+        self, vpc_tables: Iterable[RouteTableTypeDef]
+    ) -> dict[str, tuple[str, ...]]:
+        """Return the missing tag keys of each table that has a route to the IP, by table ID."""
+        destination, untagged = self.overlay.destination, {}
         for table in vpc_tables:
             missing = [] if TAG_ROUTES in tags_to_dict(table.get("Tags", [])) else [TAG_ROUTES]
             if destination not in parse_route_tags(table):
                 missing.append(ROUTE_TAG_PREFIX + destination)
-            if _find_route(table, destination):
-                subject = f"{table['RouteTableId']} has a route to {destination}"
-                yield from (f"{subject}, but no {key} tag" for key in missing)
+            if missing and _find_route(table, destination):
+                untagged[table["RouteTableId"]] = tuple(missing)
+        return untagged
 
     def check_reachability(self, vpc_tables: Collection[RouteTableTypeDef]) -> tuple[str, bool]:
         """Check which subnets can reach the IP, and return (message, is_ok).
@@ -278,13 +281,18 @@ class RouteProvider:
         sets `trust_describe`.
 
         Raises:
-            Ec2Error: A table no longer declares the IP, time ran out, or some changes failed. If
-                changes failed, the message lists their tables. All other tables have the new route.
+            Ec2Error: A table no longer declares the IP, time ran out, or some changes failed. The
+                message lists the affected tables. All other tables have the new route.
         """
         deadline = self._monotonic() + (EC2_CALL_MS / 1000)
         try:
-            outdated_ids = self._find_outdated_tables(overlay, interface_id)
-            table_ids = outdated_ids if trust_describe else overlay.route_table_ids
+            targets = self._read_declared_targets(overlay)
+            table_ids = [
+                table_id
+                for table_id, target in targets.items()
+                if target != interface_id or not trust_describe
+            ]
+            undeclared_ids = [each for each in overlay.route_table_ids if each not in targets]
             may_create = True
         except Ec2Error as error:
             if error.is_permanent:
@@ -292,10 +300,14 @@ class RouteProvider:
             # The read failed temporarily, so it is unknown whether the tables still declare the IP.
             # Replace the route in every table, which is harmless. Do not create missing routes,
             # because an operator might have removed a route and its tag on purpose.
-            table_ids = overlay.route_table_ids
+            table_ids, undeclared_ids = list(overlay.route_table_ids), []
             may_create = False
         if table_ids:
             self._update_tables(overlay, table_ids, interface_id, deadline, may_create)
+        if undeclared_ids:
+            tag = f"{ROUTE_TAG_PREFIX}{overlay.destination}={overlay.cluster_id}"
+            message = f"tag {tag} is missing or names another stack on {', '.join(undeclared_ids)}"
+            raise Ec2Error(ROUTES_NOT_CHANGED, message, FailureKind.REJECTED)
         return interface_id
 
     def disassociate(self, association_id: str) -> None:
@@ -319,6 +331,11 @@ class RouteProvider:
         Raises:
             Ec2Error: No dry run was refused, but at least one was throttled or got no response.
         """
+        # IAM does not check the tag that declares the IP. A move also goes on if this read fails.
+        with suppress(Ec2Error):
+            declared = self._read_declared_targets(overlay)
+            if undeclared := [each for each in overlay.route_table_ids if each not in declared]:
+                return f"MissingRouteTag ({undeclared[0]})"
         inconclusive: list[Ec2Error] = []
 
         def check_table(table_id: str) -> str | None:
@@ -350,10 +367,12 @@ class RouteProvider:
             overlay = tagged.overlay
             prefix_list_error = self._validate_prefix_list(overlay.destination)
             address = tagged.to_address(prefix_list_error, self._stack)
-            untagged = tagged.describe_untagged_routes(vpc_tables.get(tagged.vpc_id, ()))
+            if tagged.vpc_id in vpc_tables:
+                untagged = tagged.find_untagged_routes(vpc_tables[tagged.vpc_id])
+                address = replace(address, untagged_routes=untagged)
             existing = clusters.get(overlay.cluster_id, TaggedAddresses())
             clusters[overlay.cluster_id] = TaggedAddresses(
-                (*existing.addresses, replace(address, untagged_routes=tuple(untagged))),
+                (*existing.addresses, address),
                 {**existing.associations, overlay.id: _build_association(overlay, tagged.tables)},
             )
         return clusters
@@ -407,25 +426,14 @@ class RouteProvider:
                 return f"prefix list entry {entry['Cidr']} is not a single address"
         return ""
 
-    def _find_outdated_tables(self, overlay: OverlayIp, interface_id: str) -> tuple[str, ...]:
-        """Return the IDs of the tables whose route is missing or does not target the interface.
+    def _read_declared_targets(self, overlay: OverlayIp) -> dict[str, str]:
+        """Return the route's target in each table whose tags still declare the IP, by table ID.
 
         Raises:
-            Ec2Error: A table no longer declares the overlay IP, or the tables could not be read.
+            Ec2Error: The tables could not be read.
         """
-        tables = {table["RouteTableId"]: table for table in self._read_tables(overlay)}
-        if undeclared := ", ".join(
-            table_id
-            for table_id in overlay.route_table_ids
-            if table_id not in tables or not _is_declared(tables[table_id], overlay, self._stack)
-        ):
-            tag = f"{ROUTE_TAG_PREFIX}{overlay.destination}={overlay.cluster_id}"
-            message = f"tag {tag} is missing or names another stack on {undeclared}"
-            raise Ec2Error(ROUTES_NOT_CHANGED, message, FailureKind.REJECTED)
-        targets = _get_targets(tables.values(), overlay.destination)
-        return tuple(
-            table_id for table_id in overlay.route_table_ids if targets[table_id] != interface_id
-        )
+        tables = (t for t in self._read_tables(overlay) if _is_declared(t, overlay, self._stack))
+        return dict(sorted(_get_targets(list(tables), overlay.destination).items()))
 
     def _update_tables(
         self,

@@ -531,13 +531,13 @@ class Address:
         discovered_at_ms: When the IP was first seen at its location. The first grant resets it to
             0.
         is_foreign: Whether that location is outside the cluster. The first grant clears it.
-        is_location_assumed: Whether the last move was left to another resource agent, so that EC2
-            has not confirmed `interface_id`.
+        is_location_assumed: Whether EC2 has not confirmed that the IP is on its holder, because the
+            last move was left to another resource agent, or a route table was added since.
         fallback_moves: When each node last moved the IP to itself, by instance ID. A move is listed
             once it has a history entry, which tells the node to stop reporting the move.
         absent_tags: The keys of the optional tags that the IP lacks. Not stored.
-        untagged_routes: A message for each missing tag of a route table that has a route to this
-            overlay IP. Not stored.
+        untagged_routes: The missing tag keys of each route table that has a route to this overlay
+            IP, by table ID. It is None unless all tables of the VPC were read. Not stored.
     """
 
     resource: str
@@ -567,7 +567,7 @@ class Address:
     is_location_assumed: bool = False
     fallback_moves: Mapping[str, int] = field(default_factory=dict)
     absent_tags: tuple[str, ...] = field(default=(), compare=False)
-    untagged_routes: tuple[str, ...] = field(default=(), compare=False)
+    untagged_routes: Mapping[str, tuple[str, ...]] | None = field(default=None, compare=False)
 
     @property
     def id(self) -> AddressId:

@@ -83,7 +83,8 @@ def build_fingerprint(state: ClusterState, last_check: CheckResult) -> str:
         for address, node in _list_moves(state)
     ]
     untagged = sorted(name for name, findings in last_check.ec2.items() if findings.is_untagged)
-    return sha256(repr((moves, untagged, last_check.tag_errors)).encode()).hexdigest()[:16]
+    tags = (untagged, last_check.tag_errors, last_check.lost_tags)
+    return sha256(repr((moves, tags)).encode()).hexdigest()[:16]
 
 
 def _list_moves(state: ClusterState) -> Iterator[tuple[Address, Node]]:

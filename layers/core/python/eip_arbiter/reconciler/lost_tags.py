@@ -45,7 +45,12 @@ def update_lost_tags(
             seen.append(entry)
             if is_present is False:
                 lost.append(f"{subject} has lost its {key} tag")
-    lost += [message for address in tagged.addresses for message in address.untagged_routes]
+    lost += [
+        f"{table_id} has a route to {address.ip}, but no {key} tag"
+        for address in tagged.addresses
+        for table_id, keys in (address.untagged_routes or {}).items()
+        for key in keys
+    ]
     return replace(result, seen_tags=tuple(sorted(seen)), lost_tags=tuple(sorted(lost)))
 
 
