@@ -69,6 +69,20 @@ def test_client_notices_nothing_when_credentials_and_aws_fail(cluster: Cluster) 
     assert cluster.pacemaker.list_failed_actions() == []
 
 
+@scenario("web", "postgres", has_control=True)
+def test_client_notices_nothing_when_credentials_and_ec2_fail(cluster: Cluster) -> None:
+    """For two minutes, AWS rejects the nodes' credentials, and EC2 fails for the arbiter too."""
+    for node in cluster.world.nodes.values():
+        cluster.aws.faults.set("error", principal=node.principal, code="ExpiredToken", status=403)
+    cluster.fail_aws_service("ec2")
+    cluster.observe(120)
+    cluster.restore_aws()
+    cluster.observe(10)
+    # Without fencing, Pacemaker blocks a resource whose stop has failed until an operator acts.
+    if cluster.is_control and not cluster.fencing.is_enabled:
+        cluster.run("crm_resource --cleanup")
+
+
 @scenario("reference", "overlay")
 def test_client_notices_nothing_when_aws_is_unreachable(cluster: Cluster) -> None:
     cluster.block_aws(*cluster.nodes, mode="refuse")

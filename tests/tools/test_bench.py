@@ -126,8 +126,8 @@ def build_results(runs_by_solution: dict[str, Any]) -> dict[str, Any]:
     ("runs", "cells"),
     [
         (build_runs(1, 8, 30), "8.0 s|EIP Arbiter"),
-        (build_runs(9.1), "9.1 s|About equal"),
-        (build_runs(11.1), "11.1 s|**`awseip`**"),
+        (build_runs(8.1), "8.1 s|About equal"),
+        (build_runs(12), "12.0 s|**`awseip`**"),
         (build_runs(5, failed_over="no"), "**No failover**|**`awseip`**"),
         (
             build_runs(10, 10, lost_writes=0) + build_runs(10, lost_writes=7),
@@ -140,7 +140,13 @@ def test_downtime_table_shows_winner_and_bad_outcomes(runs: list[Any], cells: st
     files = page.render_files(build_results({"awseip": build_runs(10), "EIP Arbiter": runs}))
     row = f"|Power loss|PostgreSQL|10.0 s|{cells}|"
     pages = {path.name for path, text in files.items() if row in text}
-    assert pages == {"README.md", "how-it-works.md"}
+    assert pages == {"how-it-works.md"}
+
+
+def test_readme_shows_the_downtime_of_nginx() -> None:
+    results = build_results({"awseip": build_runs(10), "EIP Arbiter": build_runs(7)})
+    readme = page.render_files({"nginx": results["postgres"]})[ROOT / "README.md"]
+    assert "|Power loss|nginx|10.0 s|7.0 s|EIP Arbiter|" in readme
 
 
 def test_downtime_details_show_runs_ranges_and_lost_writes() -> None:

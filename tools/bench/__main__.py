@@ -22,6 +22,7 @@ from tools.lab.cluster import sandbox
 
 _CLUSTER_BENCHMARKS = (*SERVICES, "agent")
 BENCHMARKS = ("cold-start", "scale", *_CLUSTER_BENCHMARKS)
+_DOWNTIME_RUNS = 3
 _COLD_START_RUNS = 41
 """Many runs are needed, because the noise is as large as the difference between the programs."""
 
@@ -30,9 +31,7 @@ def run_and_save(name: str, args: argparse.Namespace, file: Path) -> bool:
     """Run one benchmark, update a results file, and return True if every run succeeded."""
     if name in SERVICES:
         successes = [
-            scenarios.measure_downtime(
-                file, name, case, solution, CASES[case].count_runs(args.runs)
-            )
+            scenarios.measure_downtime(file, name, case, solution, args.runs or _DOWNTIME_RUNS)
             for case in args.cases
             for solution in args.solutions
         ]
@@ -65,7 +64,7 @@ def _parse_arguments() -> argparse.Namespace:
     for option, choices in (("cases", list(CASES)), ("solutions", list(SOLUTIONS))):
         text = f"for {services}, run these {option} and keep the other results"
         parser.add_argument(f"--{option}", nargs="+", choices=choices, default=choices, help=text)
-    text = f"repetitions of cold-start (default: {_COLD_START_RUNS}) and of the cases of {services}"
+    text = f"runs (default: {_DOWNTIME_RUNS} for {services}, {_COLD_START_RUNS} for cold-start)"
     parser.add_argument("--runs", type=int, help=text)
     parser.add_argument("--no-save", action="store_true", help="only print the results")
     parser.add_argument("--page-only", action="store_true", help="only regenerate the page")

@@ -8,8 +8,7 @@ from __future__ import annotations
 
 import math
 import statistics
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from tools.bench.tables import ARBITER, EARLIER_RUNNER_KEY, render_table, summarize
@@ -19,42 +18,25 @@ Runs = Sequence[Mapping[str, Any] | None]
 
 SERVICES = {"nginx": "nginx", "postgres": "PostgreSQL"}
 SOLUTIONS = {"awseip": "awseip", "eip-arbiter": ARBITER}
-TIE_SECONDS = 1.0
-"""Pacemaker's own reaction varies by a second, so a difference up to this decides nothing."""
-
-
-@dataclass(frozen=True)
-class Case:
-    """An event whose downtime is measured.
-
-    Attributes:
-        label: The event's name in the tables.
-        default_runs: The number of runs unless `--runs` is given.
-    """
-
-    label: str
-    default_runs: int = 1
-
-    def count_runs(self, requested: int | None) -> int:
-        """Return how often to run the case, given the value of `--runs`."""
-        return requested or self.default_runs
-
-
+TIE_SECONDS = 2.0
+"""Pacemaker's own reaction varies, so a smaller difference between two medians decides nothing."""
 CASES = {
-    "switchover": Case("Switchover", 3),
-    "power-loss": Case("Power loss", 3),
-    "partition": Case("Partition and merge"),
-    "partition-power-loss": Case("Partition, then power loss"),
-    "lambda-outage": Case("Power loss while Lambda is down", 3),
-    "dynamodb-outage": Case("Power loss while DynamoDB is down", 3),
+    "api-errors": "Credentials and EC2 API fail for 2 min",
+    "switchover": "Switchover",
+    "power-loss": "Power loss",
+    "partition": "Partition and merge",
+    "partition-power-loss": "Partition, then power loss",
+    "lambda-outage": "Power loss while Lambda is down",
+    "dynamodb-outage": "Power loss while DynamoDB is down",
 }
+"""The label of each event whose downtime is measured."""
 
 
-def render_summary(results: Mapping[str, Any]) -> str:
-    """Return one table with the median downtime of all services, and the most writes lost."""
+def render_summary(results: Mapping[str, Any], services: Sequence[str]) -> str:
+    """Return one table with the median downtime of some services, and the most writes lost."""
     rows = [
-        [label, name, *map(_format_summary, pair), _name_winner(*pair)]
-        for service, name in SERVICES.items()
+        [label, SERVICES[service], *map(_format_summary, pair), _name_winner(*pair)]
+        for service in services
         for label, pair in _list_cases(results, service)
     ]
     header = ["Event", "Service", "`awseip`", ARBITER, "Less downtime"]
@@ -76,9 +58,9 @@ def render_details(results: Mapping[str, Any], service: str) -> str:
     return render_table(header, rows) if rows else ""
 
 
-def has_earlier_runs(results: Mapping[str, Any]) -> bool:
-    """Return True if a table shows a run of version 0.4.0."""
-    pairs = (pair for service in SERVICES for _, pair in _list_cases(results, service))
+def has_earlier_runs(results: Mapping[str, Any], services: Iterable[str] = SERVICES) -> bool:
+    """Return True if a table of these services shows a run of version 0.4.0."""
+    pairs = (pair for service in services for _, pair in _list_cases(results, service))
     return any(_is_from_earlier_runner(runs) for pair in pairs for runs in pair)
 
 
@@ -89,8 +71,8 @@ def _is_from_earlier_runner(runs: Runs) -> bool:
 def _list_cases(results: Mapping[str, Any], service: str) -> list[tuple[str, list[Runs]]]:
     data = results.get(service, {}).get("data", {})
     return [
-        (case.label, [data[name][solution] for solution in SOLUTIONS.values()])
-        for name, case in CASES.items()
+        (label, [data[name][solution] for solution in SOLUTIONS.values()])
+        for name, label in CASES.items()
         if data.get(name, {}).keys() >= set(SOLUTIONS.values())
     ]
 
@@ -132,6 +114,6 @@ def _name_winner(awseip: Runs, arbiter: Runs) -> str:
     if None in awseip or None in arbiter:
         return "-"
     theirs, ours = _compute_downtime(awseip), _compute_downtime(arbiter)
-    if math.isclose(theirs, ours, abs_tol=TIE_SECONDS):
+    if theirs == ours or abs(theirs - ours) < TIE_SECONDS:
         return "About equal"
     return "**`awseip`**" if theirs < ours else ARBITER

@@ -71,8 +71,8 @@ which EIP Arbiter unexpectedly exceeds the scenario's limits.
 
 A client sends ten requests per second, and reconnects after a failure or if the server does not
 acknowledge a packet within 2 s. **Downtime** is the total length of the gaps in which its requests
-failed. Medians that differ by at most {tie_seconds:g} s count as about equal. A result from a
-single run is only an indication. Times are in seconds, and cells show the median and, if the runs
+failed. Medians that differ by less than {tie_seconds:g} s count as about equal.
+Times are in seconds, and cells show the median and, if the runs
 differ, the range.
 
 - **nginx** starts after the IP, in one group. The cluster has no fencing, and Corosync has its
@@ -89,6 +89,9 @@ CLI twice for a start and three times for a stop, so its times depend on the spe
 
 |Event|Steps|
 |---|---|
+|Credentials and EC2 API fail for 2 min|The service and both nodes are healthy. AWS rejects the \
+nodes' credentials, and every EC2 call fails. If a failed stop has blocked `awseip`, an operator \
+runs `crm_resource --cleanup` 10 s after AWS works again. Otherwise, its downtime would not end.|
 |Switchover|An operator requests a switchover. With `awseip`, that is `crm_resource --ban` for \
 the active node.|
 |Power loss|The active node loses power. After the failover, it boots and rejoins, and the \
@@ -133,8 +136,11 @@ def render_files(results: Mapping[str, Any]) -> dict[Path, str]:
     sections = defaultdict(str, {name: render_result(name, results) for name in results})
     sections["downtime"] = _render_downtime_section(results)
     files = {PAGE_FILE: re.sub(r"\n{3,}", "\n\n", _TEMPLATE.format_map(sections))}
-    for path, docs_path in ((ROOT / "README.md", "docs/"), (ROOT / "docs/how-it-works.md", "")):
-        block = _render_downtime(results, docs_path)
+    for path, docs_path, services in (
+        (ROOT / "README.md", "docs/", ["nginx"]),
+        (ROOT / "docs/how-it-works.md", "", list(SERVICES)),
+    ):
+        block = _render_downtime(results, docs_path, services)
         before, after = _GENERATED_BLOCK.split(path.read_text())
         files[path] = f"{before}\n{block}\n\n{after}" if block else before + after
     return files
@@ -157,21 +163,23 @@ def _render_downtime_section(results: Mapping[str, Any]) -> str:
     )
 
 
-def _render_downtime(results: Mapping[str, Any], docs_path: str) -> str:
+def _render_downtime(results: Mapping[str, Any], docs_path: str, services: list[str]) -> str:
     """Return the downtime table for a page from which `docs_path` leads to the docs folder."""
-    table = downtime_tables.render_summary(results)
-    has_earlier_runs = downtime_tables.has_earlier_runs(results)
-    caveat = "\n**Unless that page shows a newer run, a figure is from the old agent of 0.4.0.**"
-    note = caveat if has_earlier_runs else ""
-    return table and (
-        "This table shows the median downtime that a client saw on real Pacemaker clusters with"
-        " **emulated AWS**.\nIt excludes the time that AWS needs to redirect traffic."
-        " nginx runs without fencing. PostgreSQL uses fencing and\nasynchronous replication, so"
-        " any power loss can lose acknowledged writes with either solution.\nThe table shows the"
-        " most writes that one run lost.\n"
-        f"[Benchmarks]({docs_path}internals/benchmarks.md#downtime-as-a-client-sees-it) describes"
-        f" the events and gives the number of runs.{note}\n\n{table}"
-    )
+    table = downtime_tables.render_summary(results, services)
+    lines = [
+        "This is the median downtime that a client saw on real Pacemaker clusters. **AWS was",
+        "emulated**, so the figures exclude the time that AWS needs to redirect traffic.",
+        f"[Benchmarks]({docs_path}internals/benchmarks.md) has the setups and the ranges.",
+    ]
+    if downtime_tables.has_earlier_runs(results, services):
+        lines.append("**The rows that it marks with 0.4.0 were measured with that version.**")
+    if "postgres" in services:
+        lines.append(
+            "nginx runs without fencing. PostgreSQL uses fencing and asynchronous replication, so a"
+            " power loss can lose\nacknowledged writes with either solution. The table shows the"
+            " most writes that one run lost."
+        )
+    return table and "\n".join([*lines, "", table])
 
 
 def render_result(name: str, results: Mapping[str, Any]) -> str:

@@ -26,6 +26,7 @@ _TEST_BY_CASE = {
     ),
     "lambda-outage": _OUTAGE_TEST + "[{}-lambda]",
     "dynamodb-outage": _OUTAGE_TEST + "[{}-dynamodb]",
+    "api-errors": "test_failover.py::test_client_notices_nothing_when_credentials_and_ec2_fail[{}]",
 }
 _TESTS_BY_SERVICE = {
     "nginx": _TEST_BY_CASE,

@@ -58,6 +58,12 @@ def test_default_output_shows_the_effect_on_clients_without_internal_terms(tmp_p
     assert values["aws-outage"]["moves"] == 0
 
 
+def test_node_moves_the_ip_while_the_arbiter_is_down(tmp_path: Path) -> None:
+    output, values = run_demo(tmp_path, "--scenarios", "arbiter-outage")
+    assert re.search("(?s)Lambda fails.*are served by.*moved the IP itself.*works again", output)
+    assert (values["arbiter-outage"]["moves"], values["arbiter-outage"]["rule"]) == (1, "R082")
+
+
 def test_verbose_output_adds_rules_terms_claims_and_grants(tmp_path: Path) -> None:
     output, values = run_demo(tmp_path, "--verbose", "--scenarios", "forced-failover")
     assert [term for term in INTERNAL_TERMS if not re.search(term, output)] == []

@@ -188,7 +188,7 @@ class Demo:
 
     def count_aws_calls(self) -> Counter[str]:
         """Count the arbiter's AWS calls since the fault, by operation."""
-        calls = self.aws.journal.calls(since=self.started_at, principal="Arbitration*")
+        calls = self.aws.journal.calls(since=self.started_at, principal="Arbitration")
         return Counter(call.operation for call in calls)
 
     def measure(self) -> None:
@@ -301,6 +301,28 @@ def _block_aws_on_all_nodes(demo: Demo) -> None:
         demo.expect_eventually(have_all_reported, "every node reports", _HEARTBEAT_WAIT_SECONDS)
 
 
+def _power_off_while_arbiter_is_down(demo: Demo) -> None:
+    demo.announce_fault(f"Lambda fails, and {demo.active} loses power")
+    outage = demo.aws.faults.set("error", service="lambda", status=503)
+    demo.aws.functions.async_queue_stalled = True  # EventBridge invokes without an API call.
+    try:
+        demo.cluster.power_off(demo.active)
+        demo.expect_takeover()
+        movers = [move.principal for move in demo.aws.journal.moves(since=demo.started_at)]
+        principal = demo.world.nodes[demo.standby].principal
+        demo.expect(movers == [principal], f"one move by {demo.standby}, not by {movers}")
+        demo.log(f"The arbiter did not respond, so {demo.standby} has moved the IP itself")
+        time.sleep(_OUTAGE_SECONDS)
+    finally:
+        outage.clear()
+        demo.aws.functions.async_queue_stalled = False
+    demo.log("Lambda works again")
+    demo.expect_one_move("R082")
+    demo.log(f"The arbiter has recorded that move. {demo.active} is powered on again")
+    demo.cluster.power_on(demo.active)
+    demo.expect_recovery(demo.standby)
+
+
 def _request_failover(demo: Demo) -> None:
     demo.announce_fault(f"An operator requests a failover to {demo.standby}")
     error = fail_over(demo.aws, demo.standby)
@@ -326,5 +348,8 @@ SCENARIOS: Mapping[str, Scenario] = {
     "power-loss": Scenario("Power loss on the active node", _power_off_active_node),
     "split-brain": Scenario("Network partition (split-brain)", _partition),
     "aws-outage": Scenario("Outage of the AWS APIs", _block_aws_on_all_nodes),
+    "arbiter-outage": Scenario(
+        "Power loss while the arbiter is down", _power_off_while_arbiter_is_down
+    ),
     "forced-failover": Scenario("Failover requested by an operator", _request_failover),
 }
