@@ -230,9 +230,9 @@ Resources:
             RetryPolicy: {MaximumEventAgeInSeconds: 60, MaximumRetryAttempts: 2}
 
   ArbitrationUrl:
-    # Nodes send urgent reports to this URL as well as to EventBridge, and the response contains the cluster
-    # state. A failover then depends on neither EventBridge nor Lambda's asynchronous queue. Requests must be
-    # signed with IAM credentials.
+    # Nodes send urgent reports to this URL first, and the response contains the cluster state. A failover
+    # then depends on neither EventBridge nor Lambda's asynchronous queue. Requests must be signed with IAM
+    # credentials.
     Type: AWS::Lambda::Url
     Condition: HasFunctionUrl
     Properties:

@@ -109,7 +109,7 @@ class JoinPlanner:
         route_tables: All route tables in the nodes' VPCs.
         interfaces: The network interface that receives the floating IPs, by instance ID.
         interface_tags: The tags of the nodes' network interfaces, by interface ID.
-        resources: The Pacemaker resource ID of each of the cluster's addresses, by address.
+        resources: The ID of the Pacemaker resource that each address follows, by address.
         private_ip_indexes: The value of `TAG_PRIVATE_IP_INDEX` for each of the cluster's Elastic
             IPs. Index 0 stands for the interface's primary private IP.
         overlay_tables: The IDs of the route tables that have one of the cluster's overlay IPs.
@@ -485,8 +485,8 @@ class JoinPlanner:
     ) -> None:
         """Check an overlay IP and plan the tags that declare it on its route tables.
 
-        No route is planned, because the arbiter creates the routes when Pacemaker starts the
-        resource.
+        No route is planned, because the arbiter creates the routes when it first grants the IP to
+        the node that runs the followed resource.
 
         Args:
             destination: The overlay IP as a route destination.

@@ -279,7 +279,7 @@ def _print_preview(
 
 
 def select_address(cluster_status: Json, resource: str | None) -> Json:
-    """Return the address of a Pacemaker resource, or the only address if `resource` is None.
+    """Return the address that follows a resource, or the only address if `resource` is None.
 
     Raises:
         CommandError: The resource is unknown, or the cluster does not have exactly one address.

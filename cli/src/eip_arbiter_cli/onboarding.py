@@ -144,7 +144,7 @@ def join(context: Context, /, cluster: str, **arguments: Any) -> None:
 
 
 def _is_set_up(status: Mapping[str, Any], resources: Collection[str]) -> bool:
-    """Return True if a `status` response shows that all the resources already use the arbiter."""
+    """Return True if a `status` response shows that an IP already follows each resource."""
     in_use = {address["resource"] for address in status["addresses"] if address["active_node"]}
     awaits_setup = any(problem["kind"] == "setup" for problem in status.get("problems", ()))
     return in_use.issuperset(resources) and not awaits_setup

@@ -232,7 +232,7 @@ def _describe_node(node: Json) -> str:
 
 
 def format_address(address: Json) -> str:
-    """Return an address with its Pacemaker resource, as in "203.0.113.10 (eip)".
+    """Return an address with its followed resource, as in "203.0.113.10 (eip)".
 
     Return "-" if `address` is empty.
     """

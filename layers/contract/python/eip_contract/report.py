@@ -263,7 +263,7 @@ class NodeReport:
 
     @property
     def opens_challenge(self) -> bool:
-        """Return True if this node cannot reach another node or is waiting for a grant.
+        """Return True if this node cannot reach another node or claims an IP that it lacks.
 
         Such a report suggests that the active node might have failed, so it starts a challenge. A
         challenge is a period in which the active node must report in order to keep its IP.

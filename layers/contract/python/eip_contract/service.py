@@ -3,8 +3,8 @@
 The *service* consists of the followed resource and all resources that Pacemaker keeps on the same
 node. Every node sees the resources of its whole partition, so a node also reports on its peers.
 
-These observations have no grace period. They determine the status and the alerts, and two rules use
-them: R062 and R064. The parser drops invalid values instead of rejecting the report, which would
+These observations have no grace period. They determine the status and the alerts, and rules such as
+R062 and R064 use them. The parser drops invalid values instead of rejecting the report, which would
 make a healthy node appear to be dead.
 """
 
@@ -55,7 +55,7 @@ class ServiceStatus:
         active_on: The members on which the followed resource is starting or started, and that
             would therefore claim the IP. A promotable clone counts only after its promotion.
         resources: The names of the service's resources, nearest to the IP first. Only a node that
-            runs the followed resource lists them, which keeps the stored state small.
+            runs the followed resource lists them.
         interrupted_for_ms: How long the service has been interrupted on all members, or 0.
         is_disabled: An operator has stopped the followed resource or one that it depends on.
             While Pacemaker is not running, a node still reports this field if it was last true.
@@ -66,11 +66,6 @@ class ServiceStatus:
     resources: tuple[str, ...] = ()
     interrupted_for_ms: int = 0
     is_disabled: bool = False
-
-    @property
-    def uninterrupted(self) -> tuple[ServiceInstance, ...]:
-        """Return the instances that are running, or that are not known to have a fault."""
-        return tuple(each for each in self.instances if each.state not in INTERRUPTED_STATES)
 
     def get_instance(self, node: str, followed_resource: str) -> ServiceInstance:
         """Return the state of the service on a member of the partition."""

@@ -92,7 +92,7 @@ class AddressStatus:
     """One floating IP in the state item.
 
     Attributes:
-        resource: The name of the IP's Pacemaker resource.
+        resource: The name of the Pacemaker resource that the IP follows.
         ip: The Elastic IP, or the route destination of an overlay IP.
         floating_ip: The type of the IP, and the values that EC2 needs to move it.
         holder: The ID of the instance that has been granted the IP, or None if there is none.
@@ -343,7 +343,7 @@ def read_plain_status(item: Mapping[str, Any]) -> ClusterStatus:
 
 
 def _read_address(resource: str, record: Mapping[str, Any]) -> AddressStatus:
-    """Parse the entry of `addresses` that belongs to a Pacemaker resource."""
+    """Parse the entry of `addresses` for a followed resource."""
     request = record.get("request") or {}
     return AddressStatus(
         resource=resource,

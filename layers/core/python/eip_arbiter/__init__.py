@@ -32,7 +32,8 @@ One failover:
        EC2 call, so that only one of several concurrent invocations moves the IP.
     6. `arbitration.mover` calls EC2, and the arbiter then confirms the move in the state. If the
        invocation crashes before the confirmation, a later invocation resumes the move.
-    7. The agent learns of the grant, and returns to its steady report interval.
+    7. The agent learns of the grant, and returns to its steady report interval. Pacemaker has not
+       waited for any of these steps.
 
 Terms:
     floating IP, address: An Elastic IP or an overlay IP.
@@ -40,7 +41,9 @@ Terms:
     report: A node's complete view of its cluster. A heartbeat is a report that is sent on a timer.
     incarnation: The number of one run of an agent. Reports are ordered by (incarnation, seq), where
         `seq` counts the reports of that run.
-    claim: A node's request for an address, made when Pacemaker starts the service on the node.
+    followed resource: The Pacemaker resource whose node gets an address. Its name is the address's
+        key, and the code calls it the address's `resource`.
+    claim: A node's report that Pacemaker is starting or running the followed resource there.
     grant: A committed decision that assigns an address to a node. A grant does not expire.
     holder: The node that has the grant. Messages for users call it the active node.
     term: A counter of an address that increases with each grant.

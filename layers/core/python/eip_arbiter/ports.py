@@ -291,8 +291,8 @@ class Inventory(Protocol):
         """Return the ID of the cluster that an instance is tagged for, and the instance as a node.
 
         The cluster ID is "" if the instance has no cluster tag. `Node.own_elastic_ips` lists all of
-        the instance's Elastic IPs, even the cluster's floating IPs, because this call cannot tell
-        the two apart.
+        the instance's Elastic IPs, even the cluster's floating IPs, because this call cannot
+        distinguish them.
 
         The result is None if the instance is unknown to EC2, is terminated, or has no network
         interface.
@@ -377,7 +377,7 @@ class Telemetry(Protocol):
         """Log a decision or a change. A routine report that changes nothing must not be logged."""
 
     def warning(self, message: str, **fields: Any) -> None:
-        """Log a request that was refused."""
+        """Log a refused request, or a check that will be repeated."""
 
     def error(self, message: str, **fields: Any) -> None:
         """Log a failure that an operator has to investigate if it persists."""

@@ -18,6 +18,8 @@ from eip_agent.config import Settings
 
 _API_VERSION = "2016-11-15"
 _LOOKUP_TIMEOUT_SECONDS = 3.0
+"""Shorter than the 5 s between the fallback's lookups. All its calls share one thread, so a lookup
+that hangs delays the next lookup, and the moves of all other IPs."""
 _MOVE_TIMEOUT_SECONDS = 12.0
 """The slowest published `AssociateAddress` call took 10 s."""
 _DRY_RUN_SUCCESS = "DryRunOperation"

@@ -1,7 +1,7 @@
 ---
 argument_specs:
   main:
-    short_description: Install and configure the agent, and connect it to Pacemaker
+    short_description: Install and configure the agent, and run eip-agent setup
     options:
       eip_agent_cluster_id:
         description: The value of the tag eip-arbiter:cluster.

@@ -54,7 +54,7 @@ EXAMPLE_TIME = "2026-11-22T23:00:00Z"
 """A valid value of the `until` field, for error messages."""
 
 AGENT_LEAVE_COMMAND = "sudo eip-agent setup --leave"
-"""The command that makes a node stop using the arbiter."""
+"""The command that undoes the setup on a node, and stops its agent."""
 
 
 def silence(deps: Dependencies, payload: Payload) -> dict[str, Any]:

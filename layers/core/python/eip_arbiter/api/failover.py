@@ -6,7 +6,7 @@ An accepted request is saved in the state before anything acts on it.
 The function then waits for the outcome, so that the caller does not have to poll.
 
 Every action requires the request field `cluster`. The field `resource` selects a floating IP by its
-Pacemaker resource, and is optional if the cluster has only one IP or the resource is named `eip`.
+followed resource, and is optional if the cluster has only one IP or the resource is named `eip`.
 The optional fields `by` (the operator's name) and `reason` are recorded in the cluster's history.
 
 Terms:
@@ -15,7 +15,7 @@ Terms:
     holder: The active node, which is the node that a floating IP is assigned to.
     claim: A node's report that it is starting or running the service, and so needs the IP.
     grant: The arbiter's decision to assign an IP to a node. Each grant increments the IP's `term`.
-    group: The floating IPs of one Pacemaker resource group, which always move together.
+    group: The floating IPs of one service, which always move together.
     failover request: A stored request that asks the target node's agent to have Pacemaker start
         the service there. The request is pending until it succeeds, fails, expires or is canceled.
     reconcile: To evaluate the rules on a cluster's state and apply their decisions.

@@ -5,7 +5,7 @@ either returns a response or raises `RefusedError`.
 
 Terms:
     arbiter: The control plane, which decides which node of a cluster gets each floating IP.
-    address: A floating IP, identified by the name of the Pacemaker resource that manages it.
+    address: A floating IP, identified by the name of the Pacemaker resource that it follows.
     reconciler: The scheduled function that checks every cluster for problems once a minute.
     silence: A period during which no alerts are sent for one problem, or only DOWN alerts are sent
         for a cluster.

@@ -447,7 +447,7 @@ class Arbiter:
 
         Args:
             state: A state in which the address is already committed as MOVING.
-            resource: The name of the address's Pacemaker resource.
+            resource: The name of the resource that the address follows.
             reason: Why the address was granted, for the notification. Empty for a resumed move.
             check_first: Skip the move if EC2 already has the address on the holder. This is safe
                 only if the previous move was confirmed; see `Mover.move`.
@@ -656,7 +656,7 @@ class Arbiter:
 
         If another invocation's late call might have undone this move, that invocation requests a
         repeat by setting a new deadline. An invocation that takes over the move also sets a new
-        deadline, so the two cases must be told apart.
+        deadline, so the two cases must be distinguished.
 
         In both cases, the new deadline is the current time plus the move timeout. A repeat is
         requested before the old deadline, so the deadline grows by less than the move timeout. A

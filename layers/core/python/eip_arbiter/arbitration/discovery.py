@@ -8,10 +8,10 @@ Terms used in this module:
 
 - An *address* is a floating IP. It is either an Elastic IP, which maps to the node's private IP at
   a configured index, or an *overlay IP*, which is a route in VPC route tables and has no index.
-- A *resource* is the Pacemaker resource that stands for an address.
+- A *resource* is the Pacemaker resource that an address follows.
 - A *grant* assigns an address to a node, which becomes the address's *holder*. `Address.rule` is
   empty until the first grant, and the address's *term* is a counter that each grant increases.
-- A node *claims* an address by reporting that Pacemaker wants the resource to run on that node.
+- A node *claims* an address by reporting that Pacemaker starts or runs the resource there.
 - The *reconciler* is a separate Lambda function that checks every cluster once a minute.
 - A *member* is an instance that has been seen in the cluster's Corosync membership.
 - An *incarnation* is a number that increases each time a node's agent starts.
@@ -718,7 +718,7 @@ def _add_address(
 def _reject_duplicate_tags(cluster_id: str, tagged: tuple[Address, ...]) -> None:
     """Reject floating IPs that share a resource name or a private IP index.
 
-    A resource stands for only one IP, and a private IP can have only one Elastic IP. Two IPs that
+    Only one IP can follow a resource, and a private IP can have only one Elastic IP. Two IPs that
     share either value would therefore keep displacing each other.
 
     Raises:

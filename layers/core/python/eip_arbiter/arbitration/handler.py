@@ -3,7 +3,7 @@
 The handler receives node reports and EC2 instance state changes, and passes them to `Arbiter`. A
 report is the status message that the agent on each cluster node sends periodically. Reports arrive
 via EventBridge or the function URL, and an urgent report is sent via both. The function URL
-responds with the cluster's state, which tells the node whether it has the floating IP.
+responds with the cluster's state, which saves the node a read from DynamoDB.
 """
 
 from __future__ import annotations

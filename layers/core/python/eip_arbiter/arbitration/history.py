@@ -53,12 +53,12 @@ def build_log_fields(
 
 
 def describe_address(address: Address) -> str:
-    """Return the IP and its Pacemaker resource name, such as "203.0.113.10 (eip)"."""
+    """Return the IP and its followed resource, such as "203.0.113.10 (eip)"."""
     return f"{address.ip} ({address.resource})"
 
 
 def describe_placement(state: ClusterState, address: Address) -> str:
-    """Return a clause that says where an address is, such as "203.0.113.10 (eip) is on n1"."""
+    """Return a clause that states where an address is, such as "203.0.113.10 (eip) is on n1"."""
     if address.holder is None:
         return f"{describe_address(address)} is on no node"
     node_name = state.nodes[address.holder].name

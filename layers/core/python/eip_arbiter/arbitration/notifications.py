@@ -1,6 +1,6 @@
 """The notifications that the arbiter publishes via EventBridge and sends to operators by email.
 
-A notification says that a floating IP has moved, or that a problem has opened or been resolved.
+A notification reports that a floating IP has moved, or that a problem has opened or been resolved.
 Events are queued and sent after the moves, so that a slow or failed notification can never delay a
 move. Only the reconciler sends emails. `events/notifications/` has a sample of each type of event,
 and `events/` has the schemas.

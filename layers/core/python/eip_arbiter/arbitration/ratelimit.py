@@ -23,7 +23,7 @@ TOKENS_PER_SECOND = 5.0
 """The refill rate of a token bucket. An agent sends up to four reports per second, plus changes."""
 
 BUCKET_CAPACITY = 300.0
-"""The size of a token bucket, which allows for a backlog of one minute that arrives all at once.
+"""The size of a token bucket, which allows for a backlog of one minute that arrives in one burst.
 
 An agent sends four reports per second for at most 30 s, and one per second after that.
 """

@@ -24,7 +24,7 @@ Terms:
   call that then points the IP to that node.
 - A *failover request* is an operator's request to move an IP to a given node.
 - An *incarnation* identifies one run of a node's agent, and *seq* numbers the reports of that run.
-- A *challenge* begins when a node asks for an IP or loses contact with a peer.
+- A *challenge* begins when a node claims an IP that it does not hold, or loses contact with a peer.
 - A *tombstone* holds the incarnation and seq of a removed node's last report.
 - The *outbox* is a map in the state item that holds each history entry until the entry has been
   *flushed*, that is, copied to its own item.

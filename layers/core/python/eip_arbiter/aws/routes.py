@@ -123,7 +123,7 @@ class RouteTag:
 
     @property
     def resource(self) -> str:
-        """Return the name of the overlay IP's Pacemaker resource."""
+        """Return the name of the Pacemaker resource that the overlay IP follows."""
         return self.options.get(TAG_RESOURCE) or DEFAULT_RESOURCE
 
     def validate(self, destination: str) -> str:

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from mypy_boto3_ec2.type_defs import TagTypeDef
 
 DEFAULT_RESOURCE = "eip"
-"""The Pacemaker resource of a floating IP that has no `TAG_RESOURCE`."""
+"""The Pacemaker resource that a floating IP follows if the IP has no `TAG_RESOURCE`."""
 INVALID_NAME = "(invalid)"
 """Replaces an invalid name from a tag, so that the tag's text reaches no message or command."""
 

@@ -29,7 +29,7 @@ def decide(state: ClusterState, resource: str, policy: Policy, now_ms: int) -> D
 
     Args:
         state: The cluster's state, from a single read.
-        resource: The Pacemaker resource of the IP. It must be a key of `state.addresses`.
+        resource: The resource that the IP follows. It must be a key of `state.addresses`.
         policy: The timeouts to apply.
         now_ms: The arbiter's current time, in milliseconds since the epoch.
 

@@ -5,7 +5,7 @@
 Terms:
 
 - The *holder* is the node that the IP is *granted* to. During a move, it is the move's target.
-- A *claim* is a node's report that Pacemaker is starting or running the IP's resource
+- A *claim* is a node's report that Pacemaker is starting or running the followed resource
   there. A *claimant* is a node other than the holder that claims the IP.
 - A report is *fresh* until the node's next report is long overdue. Only fresh claims count, because
   otherwise the last claim of a node that gave up or died would remain in effect.
@@ -18,7 +18,8 @@ Terms:
   but no member has confirmed that yet.
 - A *standby node* is a node other than the holder. It is unrelated to Pacemaker's standby mode.
 - An *unverified instance* has the cluster's tag but was never seen in the Corosync membership.
-- A *resource group* is a set of Pacemaker resources that always run on the same node.
+- A *resource group* is the set of IPs whose followed resources belong to one service. It need not
+  be a group in Pacemaker.
 
 Methods whose names end in `_reason` return a phrase that follows a node's name in a message, such
 as "is in standby mode".
@@ -96,7 +97,7 @@ class RuleContext:
         return tuple(sorted(claiming, key=self._rank))
 
     def _is_contesting_grant(self, node: Node) -> bool:
-        """Return True if the node has reported, after the IP's last change, that it awaits the IP.
+        """Return True if the node has reported a pending claim after the IP's last change.
 
         A previous holder that died leaves behind a last report that claims the IP. EventBridge
         might even deliver that report after the failover. Without this check, the old claim would
@@ -128,7 +129,7 @@ class RuleContext:
 
     @cached_property
     def group(self) -> tuple[Address, ...]:
-        """Return all floating IPs in the same Pacemaker resource group, including this IP.
+        """Return all floating IPs of the same service, including this IP.
 
         The holder's report defines the group, because a claimant could otherwise invent a group in
         order to take another node's IP.
@@ -285,7 +286,7 @@ class RuleContext:
     def holder_release_reason(self) -> str | None:
         """Return why the holder is not serving the IP, according to the holder's last report.
 
-        Such a report is said to *release* the IP. Return None if there is no holder or if its last
+        Such a report *releases* the IP. Return None if there is no holder or if its last
         report is not a release.
         """
         return liveness.release_reason(self.holder, self.address.resource) if self.holder else None
@@ -433,9 +434,9 @@ class RuleContext:
         There are two sources for this time, and the later one is used:
 
         - The arbiter records in `Node.challenge_since_ms` when the node began to suspect any peer
-          or to wait for any IP. That time might concern another peer or another IP. Used alone, it
+          or to claim any IP. That time might concern another peer or another IP. Used alone, it
           could shorten this holder's time to respond.
-        - The node reports for how long it has suspected this holder or waited for this IP.
+        - The node reports for how long it has suspected this holder or claimed this IP.
         """
         report = node.report
         if report is None or node.challenge_since_ms is None or not self.is_fresh(node):
@@ -669,7 +670,7 @@ class RuleContext:
             if not has_reported_stopped(node, target_reported_at_ms)
             and not liveness.is_certainly_off(node, self.now_ms)
         ]
-        # If a node's last report is fresh and says "stopped" (0 means sent at any time), the node
+        # If a node's last report is fresh and shows "stopped" (0 means sent at any time), the node
         # blocks the move only until its next report. So prefer any other node: False sorts first.
         return min(
             possibly_serving,

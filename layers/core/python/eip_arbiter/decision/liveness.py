@@ -1,11 +1,11 @@
 """Interpret a node's last report and EC2's last event about the node.
 
-The rules use these functions to find out whether a node is alive and wants a floating IP.
+The rules use these functions to find out whether a node is alive and claims a floating IP.
 
 Terms:
 
 - The *holder* is the node that an IP is *granted* to.
-- A *claim* is a report that Pacemaker is starting or running the IP's resource on the node.
+- A *claim* is a report that Pacemaker is starting or running the followed resource on the node.
   When another node contests the IP, only a claim counts as the holder's response.
 - A *release* is a report that the node is not serving the resource.
 - The state "unknown" means that the agent could not read the state. It is neither a claim nor a

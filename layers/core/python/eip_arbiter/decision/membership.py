@@ -25,7 +25,7 @@ from eip_arbiter.decision import liveness
 from eip_arbiter.decision.models import ClusterState, Membership, Node, Phase
 
 MAX_REMOVED = 8
-"""How many removed instances a cluster remembers. The limit keeps the stored item small."""
+"""How many removed instances a cluster remembers. Without a limit, the list would only grow."""
 
 
 def update_membership(state: ClusterState, report: NodeReport) -> Membership:
@@ -59,7 +59,7 @@ def update_membership(state: ClusterState, report: NodeReport) -> Membership:
         return _admit(Membership(removed=membership.removed), holder_ids | peer_ids)
     # A node that has just joined sees the other nodes before it learns their instance IDs, so its
     # list of peers can be incomplete. List the sender as unverified only once it has identified
-    # every node that it sees (the + 1 is the sender itself), or is waiting for an IP.
+    # every node that it sees (the + 1 is the sender itself), or has a pending claim.
     is_conclusive = report.pending_claims or len(report.peers) + 1 >= len(report.pacemaker.members)
     is_unlisted = sender_id not in holder_ids and sender_id not in membership.unverified
     if is_conclusive and is_unlisted and report.corosync_cluster:

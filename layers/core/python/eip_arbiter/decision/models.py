@@ -79,16 +79,14 @@ class Policy:
         retry_delay_ms: How long to wait before resuming a move that EC2 refused.
         drift_grace_ms: How long after a move the IP may be missing from the holder's instance
             metadata before that counts as drift.
-        fast_report_ms: The interval at which nodes report during a challenge.
         function_timeout_ms: How long an invocation of the arbitration function can run.
-        ec2_call_ms: How long an EC2 call can take.
+        ec2_call_ms: How long an EC2 call can take. `config.read_settings` sets the deployed value.
     """
 
     challenge_timeout_ms: int = 3_000
     move_timeout_ms: int = 10_000
     retry_delay_ms: int = 2_000
     drift_grace_ms: int = 15_000
-    fast_report_ms: int = 1_000
     function_timeout_ms: int = 9_000
     ec2_call_ms: int = 8_000
 
@@ -153,7 +151,7 @@ class LastReport:
         quorate: Whether the node's partition has quorum.
         quorum_mode: How Corosync determines quorum, such as "majority" or "two_node".
         members: The names of the nodes in the node's partition.
-        resources: The state of each monitored resource on the node, by resource name.
+        resources: The state of each followed resource on the node, by resource name.
         suspects: For how many milliseconds each lost peer has been unreachable, by node name.
         pending_claims: The resources that the node is starting or running although it does not know
             of a grant of their IPs to itself.
@@ -386,8 +384,8 @@ class Node:
         attached_interface_ids: The IDs of all network interfaces of the instance. Not stored.
         registered_incarnation: The agent's incarnation when the fields above were read from EC2.
         report: The node's newest report, or None if it has never reported.
-        challenge_since_ms: Since when every report of the node has suspected a peer or awaited a
-            grant, or None if the newest report does neither.
+        challenge_since_ms: Since when every report of the node has had a suspect or a pending
+            claim, or None if the newest report has neither.
         ec2_event: The last EC2 event about the instance shutting down, if any.
     """
 
@@ -461,7 +459,7 @@ class Node:
 
 @dataclass(frozen=True, slots=True)
 class FailoverRequest:
-    """An operator's request to move a floating IP and the rest of its resource group to a node.
+    """An operator's request to move a service and all of its floating IPs to a node.
 
     The target's agent asks Pacemaker to start the service there. While the request is pending, the
     target's claim wins over any other node's claim.
@@ -612,7 +610,7 @@ class HistoryEntry:
         cluster_id: The ID of the cluster.
         version: The state's version after the commit. It identifies the entry, so two changes never
             share an entry, and writing an entry again creates no duplicate.
-        resource: The Pacemaker resource of the affected IP.
+        resource: The resource that the affected IP follows.
         term: The term of that IP.
         at_ms: The time of the change.
         kind: Either "grant" or "update".
@@ -662,7 +660,7 @@ class ClusterState:
         cluster_id: The ID of the cluster.
         version: A counter that changes with every committed decision.
         nodes: The registered nodes, by instance ID.
-        addresses: The floating IPs, by Pacemaker resource name.
+        addresses: The floating IPs, by the name of the followed resource.
         table_id: An ID that is generated when the state is created. A new ID, as in a new table,
             tells the agents that terms have restarted.
         outbox: Committed history entries that might not be in the history yet, oldest first.

@@ -5,7 +5,7 @@ partitions of a cluster may each start the service, and an IP can be on only one
 
 Terms:
 
-- A *claim* is a node's report that Pacemaker is starting or running the service on that node. A
+- A *claim* is a node's report that Pacemaker is starting or running the followed resource there. A
   claim counts only while it is *fresh*, which means that the node's next report is not long
   overdue. No rule moves an IP without a claim or a witness, and no rule leaves an IP without a
   node.
@@ -16,7 +16,7 @@ Terms:
   then *moving* until EC2 confirms the move. An invocation that stalls or crashes cannot confirm a
   move of an old term, and a later report resumes the move.
 - A *claimant* is a node other than the holder that claims the IP. The *active node* is the holder.
-- A *resource group* is a set of Pacemaker resources that always run on the same node.
+- A *resource group* is the set of IPs whose followed resources belong to one service.
 - A *challenge* begins when another node claims the IP or loses contact with the holder.
 - A *failover request* is an operator's preference for one node, the *target*. The target's agent
   asks Pacemaker to start the service, and the resulting claim wins.
@@ -203,7 +203,7 @@ def r060_instance_stopping(context: RuleContext) -> Decision | None:
 def r061_holder_released(context: RuleContext) -> Decision | None:
     """Fail over to a claiming node if the active node reports that it is not serving.
 
-    That is the case if the resource is stopped or failed there, or if Pacemaker is offline.
+    That is the case if the resource is stopped or failed there, or if Corosync is not running.
     """
     reason = context.holder_release_reason
     if reason is None or context.best_claimant is None:
@@ -286,7 +286,7 @@ def r071_quorate_side(context: RuleContext) -> Decision | None:
 
 
 def r073_group(context: RuleContext) -> Decision | None:
-    """Grant the IP to a claiming node that received the latest grant in the same resource group.
+    """Grant the IP to a claiming node that received the latest grant of the same service.
 
     Otherwise the group's IPs would be split between two nodes, and neither node could serve.
     """
@@ -554,7 +554,7 @@ def _build_failback_request(
         has_ip = node.interface_id == denied[0].interface_id and node.instance_id != request.target
         if has_ip and not target_refusal_reason(context, node, force=False):
             return FailoverRequest(
-                id=f"{request.id[:58]}-back",  # An ID has at most 63 characters.
+                id=f"{request.id[:58]}-back",  # An ID has at most 64 characters.
                 target=node.instance_id,
                 force=False,
                 issued_at_ms=context.now_ms,

@@ -28,7 +28,7 @@ from eip_arbiter.decision.models import (
 REQUEST_RULE = "R020"
 """The ID of the rule that grants an IP to the target of an operator's failover request."""
 MAX_ENDED_REQUESTS = 5
-"""How many ended failover requests an address remembers. Each adds 17 bytes to the stored item."""
+"""How many ended failover requests an address remembers, so that a retry has no effect."""
 
 
 class InvariantViolatedError(AssertionError):

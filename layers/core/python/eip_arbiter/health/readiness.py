@@ -223,14 +223,14 @@ def is_externally_managed(context: RuleContext) -> bool:
 
 
 def is_resource_unknown(context: RuleContext) -> bool:
-    """Return True if the IP has never had a resource. After a grant, it counts as deleted."""
+    """Return True if the followed resource has never existed. A grant proves that it did."""
     nodes = filter(context.is_fresh, context.state.verified_nodes.values())
     is_missing = any(get_reported_resource(context, node).is_missing for node in nodes)
     return is_missing and not (context.address.rule or context.holder)
 
 
 def is_set_up(context: RuleContext) -> bool:
-    """Return True if the IP has a resource, and no other resource agent moves the IP."""
+    """Return True if the followed resource exists, and no resource agent moves the IP."""
     return not (is_externally_managed(context) or is_resource_unknown(context))
 
 
@@ -281,8 +281,8 @@ def _describe_failover_blocker(context: RuleContext, findings: Ec2Findings) -> s
         return _describe_missing_standby(context.state)
     if context.holder is None:
         stay_reason = liveness.in_use_reason(context.state, address, context.now_ms)
-        unrequested = f"have not requested {address.ip} yet, so the arbiter has not moved it"
-        return f"The nodes {stay_reason or unrequested}"
+        unclaimed = f"have not reported running {address.resource}, so {address.ip} has not moved"
+        return f"The nodes {stay_reason or unclaimed}"
     nodes = [node for node in context.state.verified_nodes.values() if context.is_fresh(node)]
     for node in nodes:
         # Reports identify peers by name, so the arbiter cannot distinguish two nodes that have the

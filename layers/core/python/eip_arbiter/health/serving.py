@@ -166,7 +166,7 @@ def is_disabled(context: RuleContext) -> bool:
 
 
 def is_resource_deleted(context: RuleContext) -> bool:
-    """Return True if all nodes that can read Pacemaker report that the IP has no resource."""
+    """Return True if all nodes that can read Pacemaker report the followed resource as missing."""
     reported = (
         report.resources.get(context.address.resource) for report in list_witness_reports(context)
     )

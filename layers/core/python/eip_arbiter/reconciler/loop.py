@@ -11,7 +11,7 @@ Terms used in this module:
   a configured index, or an *overlay IP*, which is a route in VPC route tables and has no index.
 - The *holder* of an address is the node that the arbiter has assigned it to. The address's *term*
   is a counter that increases with each assignment.
-- A node *claims* an address by reporting that Pacemaker wants the address on that node.
+- A node *claims* an address by reporting that Pacemaker starts or runs the followed resource there.
 - *Drift* means that EC2 has an address somewhere other than on its holder.
 - A *run* is one invocation of the reconciler.
 - A *silence* is an operator's request to suppress the alerts about a problem.
