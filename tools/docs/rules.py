@@ -20,8 +20,8 @@ evaluates the rules for each floating IP in the order shown, and the first rule 
 decides. See [Architecture](architecture.md) for the design and
 [rules.py](../../layers/core/python/eip_arbiter/decision/rules.py) for the exact conditions.
 
-- A node *claims* an IP by reporting that Pacemaker is starting or running the service on that node.
-- A *witness* is a confirmed member that reports that another member starts or runs the service.
+- A node *claims* an IP by reporting that Pacemaker starts or runs the followed resource there.
+- A *witness* is a confirmed member that reports that another member starts or runs that resource.
 - A *grant* makes a node the IP's *holder*, or active node, and increments the IP's *term*.
 - A *challenge* begins when another node claims the IP or loses contact with the holder.
 
@@ -53,9 +53,9 @@ SECTIONS = {
     "R070": ("Active node stopped reporting", "power-loss-of-the-holder"),
     "R071": ("Active node lost quorum", "quorate-side-of-three-nodes"),
     "R072": ("Split-brain", "split-brain"),
-    "R073": ("Resource group has moved", "part-of-the-group-has-moved"),
+    "R073": ("Another IP of the service has moved", "part-of-the-group-has-moved"),
     "R080": ("Drift", "address-was-moved-manually"),
-    "R081": ("Adoption", "claimant-already-has-the-ip"),
+    "R081": ("IP is already on the claimant", "claimant-already-has-the-ip"),
     "R999": ("No change", "steady-state"),
 }
 """The title of each rule's section, and the name of the scenario that serves as its example."""
