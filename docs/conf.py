@@ -12,18 +12,16 @@ from pathlib import Path
 from typing import Any
 
 NAVIGATION = {
-    "Overview": ["docs/index"],
     "Set up": [
         "docs/getting-started",
-        "docs/deploy",
-        "docs/nodes",
         "docs/network",
-        "docs/migrate",
-        "docs/databases",
         "docs/overlay-ip",
+        "docs/databases",
+        "docs/deploy",
+        "docs/leave",
     ],
     "Operate": ["docs/operations", "docs/monitoring", "docs/runbook"],
-    "Understand": ["docs/how-it-works", "docs/security", "docs/alternatives-and-cost"],
+    "Understand": ["docs/how-it-works", "docs/security"],
     "Reference": [
         "docs/reference/cli",
         "docs/reference/configuration",

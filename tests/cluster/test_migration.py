@@ -1,4 +1,4 @@
-"""A running cluster joins, switches over and leaves, with the commands in docs/migrate.md."""
+"""A running cluster joins, switches over and leaves, for each resource agent that it can have."""
 
 from __future__ import annotations
 

@@ -157,7 +157,7 @@ def build_heartbeat(cluster: Cluster, node: str) -> NodeReport:
 
 def read_cost_row(service: str) -> list[float]:
     """Return the numbers in a row of the cost page's tables."""
-    page = (ROOT / "docs/alternatives-and-cost.md").read_text()
+    page = (ROOT / "docs/deploy.md").read_text()
     (cells,) = re.findall(rf"^\| {service} \|(.*)$", page, re.MULTILINE)
     return [float(number) for number in re.findall(r"[\d.]*\d", cells.replace(",", ""))]
 

@@ -56,7 +56,7 @@ clients for DynamoDB and EC2. The goal is a ratio of at most 1.5.
 
 The reconciler checks all clusters once a minute. The table shows the CPU time and the AWS
 calls of a check in which nothing has changed.
-For prices, see [Alternatives and cost](../alternatives-and-cost.md).
+For prices, see [Cost](../deploy.md#cost).
 
 {scale}
 """

@@ -51,7 +51,7 @@ _CIDR_KEYS = ("DestinationCidrBlock", "DestinationIpv6CidrBlock")
 """The fields in which an EC2 route has its destination, if the destination is a CIDR block."""
 _DESTINATION_KEYS = (*_CIDR_KEYS, "DestinationPrefixListId")
 """All fields in which an EC2 route can have its destination."""
-_SEVERAL_ADDRESSES_HINT = "See 'Several addresses' in docs/nodes.md."
+_SEVERAL_ADDRESSES_HINT = "See 'Several addresses' in docs/network.md."
 """The remediation for nodes that have too few private IPs for their Elastic IPs."""
 _SUPPORTED_ADDRESSES = (
     "Pass an Elastic IP of the stack's region, which may map to a secondary private IP, or an "
@@ -643,7 +643,7 @@ class JoinPlanner:
             raise PreconditionError(
                 f"{problem} If awsvip moves {address['PrivateIpAddress']} between the nodes, the "
                 "Elastic IP moves with it, so the arbiter cannot control the Elastic IP. In that "
-                "case, see 'Clusters with awsvip' in docs/migrate.md. Otherwise, give the node "
+                "case, see 'Clusters with awsvip' in docs/network.md. Otherwise, give the node "
                 f"its own secondary private IP. {advise_assigning(self.account, interface, None)}"
             )
         self.warnings.append(f"{problem} {advise_assigning(self.account, interface, private_ip)}")

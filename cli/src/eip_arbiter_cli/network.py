@@ -191,7 +191,7 @@ def check_aws_access(
 
     A node might reach AWS through a proxy or through the endpoints of another VPC, and this check
     detects neither. The check therefore only warns. `eip-agent doctor` tests the real connection.
-    See "Network access to AWS" in docs/nodes.md.
+    See "Access to AWS" in docs/network.md.
 
     Args:
         account: The account that contains the nodes.

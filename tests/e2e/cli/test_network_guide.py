@@ -1,4 +1,4 @@
-"""Runs the commands of docs/network.md with the AWS CLI on the emulator."""
+"""Runs the documented commands that change the network, with the AWS CLI on the emulator."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def web(cluster: Cluster, run: Run) -> Cluster:
 
 def test_join_has_no_warning_after_the_steps_for_ipv6(run: Run, web: Cluster) -> None:
     add_range, show_range, add_subnet, add_route, allow, assign = read_blocks(
-        "network.md", "Add IPv6"
+        "getting-started.md", "1. Check the network"
     )
     interfaces = describe_interfaces(web)
     vpc = interfaces[0]["VpcId"]

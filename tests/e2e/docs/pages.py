@@ -1,7 +1,8 @@
 """Reads the command blocks of a documentation page, so that tests can run or validate them.
 
 An HTML comment on the line before a fenced block is the block's mark, such as `<!-- run -->`.
-Tests select blocks by their mark.
+Tests select blocks by their mark. The mark `output` is for text that was copied from a run of
+`tests/cluster/test_tutorial.py`.
 """
 
 from __future__ import annotations

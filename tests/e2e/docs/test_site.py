@@ -36,9 +36,9 @@ def test_front_page_links_to_every_page(site: Path) -> None:
 
 
 def test_linked_source_file_is_copied_into_the_site(site: Path) -> None:
-    page = (site / "docs/getting-started.html").read_text()
-    (path,) = re.findall(r'href="\.\./(_downloads/\w+/template\.yaml)"', page)
-    assert (site / path).read_bytes() == (ROOT / "examples/cluster/template.yaml").read_bytes()
+    page = (site / "docs/deploy.html").read_text()
+    (path,) = re.findall(r'href="\.\./(_downloads/\w+/site\.yml)"', page)
+    assert (site / path).read_bytes() == (ROOT / "examples/ansible/site.yml").read_bytes()
 
 
 def test_pages_load_no_external_resources(site: Path) -> None:

@@ -14,7 +14,7 @@ DOCS = Path(__file__).parents[3] / "docs"
 _COMMAND = re.compile(r"eip-arbiter ((?:[a-z]|-(?=\w))[^`\n|)]*)")
 GUIDE_COMMANDS = {
     example.rstrip()
-    for page in ("getting-started.md", "migrate.md", "operations.md", "runbook.md")
+    for page in ("getting-started.md", "leave.md", "operations.md", "runbook.md")
     for example in _COMMAND.findall((DOCS / page).read_text().replace("\\\n", " "))
 }
 

@@ -1,0 +1,120 @@
+"""Runs the commands of the tutorial, the README and docs/leave.md on a cluster that has `awseip`.
+
+The emulator already has the network and the stack, whose commands other tests run. The timeline
+has the output of each command, from which the pages' examples are copied.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+
+from tests import ROOT
+from tests.cluster.harness.cluster import Cluster
+from tests.cluster.harness.scenario import scenario
+from tests.e2e.docs.pages import read_blocks
+from tests.e2e.docs.test_readme import SYSTEM_PATH
+
+TUTORIAL = "getting-started.md"
+TERMINAL = """
+import os, pty, sys
+
+def read_and_confirm(terminal):
+    output = os.read(terminal, 65536)
+    if b"[y/N]" in output:
+        os.write(terminal, b"y\\n")
+    return output
+
+sys.exit(os.waitstatus_to_exitcode(pty.spawn(["bash", "-ec", sys.argv[1]], read_and_confirm)))
+"""
+"""A program that runs a shell script in a terminal, and confirms each prompt."""
+
+
+def remove_terminal_codes(output: str) -> str:
+    return re.sub(r"\x1b\[[0-9;?]*[a-zA-Z]|\r", "", output)
+
+
+def run_on_workstation(cluster: Cluster, script: str) -> str:
+    """Run a script as an operator who can reach the floating IP, and return its output."""
+    aws, (n1, n2) = cluster.aws, cluster.world.nodes.values()
+    script = script.replace("203.0.113.10", cluster.client.network.address)
+    script = script.replace("i-0123456789abcdef0", n1.instance_id)
+    script = script.replace("i-0fedcba9876543210", n2.instance_id)
+    key, secret = aws.credentials("operator")
+    environment = {
+        "PATH": SYSTEM_PATH,
+        "PYTHONPATH": str(ROOT / "cli/src"),
+        "COLUMNS": "110",
+        "AWS_PAGER": "",
+        "AWS_ENDPOINT_URL": aws.endpoint_url,
+        "AWS_DEFAULT_REGION": aws.region,
+        "AWS_ACCESS_KEY_ID": key,
+        "AWS_SECRET_ACCESS_KEY": secret,
+    }
+    # The AWS CLI in Debian 12 is too old to read AWS_ENDPOINT_URL.
+    functions = (
+        f'eip-arbiter() {{ {shlex.quote(sys.executable)} -m eip_arbiter_cli "$@"; }}\n'
+        'aws() { command aws --endpoint-url "$AWS_ENDPOINT_URL" "$@"; }\n'
+    )
+    with ThreadPoolExecutor(1, initializer=cluster.client.network.enter) as client_network:
+        process = client_network.submit(
+            subprocess.run, [sys.executable, "-c", TERMINAL, functions + script], env=environment,
+            stdin=subprocess.DEVNULL, capture_output=True, check=False, timeout=200,
+        ).result()  # fmt: skip
+    output = remove_terminal_codes(process.stdout.decode())
+    cluster.log(f"$ {script}{output}")
+    assert process.returncode == 0, output
+    return output
+
+
+def run_on_node(cluster: Cluster, node: str, script: str) -> str:
+    """Run a script as root, and return its output. The nodes have no `sudo`."""
+    command = shlex.join(["python3", "-c", TERMINAL, script.replace("sudo ", "")])
+    output = remove_terminal_codes(cluster.machines.shell(node, f"cd /run; {command} < /dev/null"))
+    cluster.log(f"{node}$ {script}\n{output}")
+    return output
+
+
+@scenario("web", migrates_from="awseip", downtime_seconds=50, moves=3, restarts=3)
+def test_documented_commands_migrate_switch_over_and_leave(cluster: Cluster) -> None:
+    (join,) = read_blocks(TUTORIAL, "3. Add the cluster")
+    setup, _ = read_blocks(TUTORIAL, "4. Replace the resource agent")
+    check, _, switch_over, _ = read_blocks(TUTORIAL, "5. Test a switchover")
+    (force_failover,) = read_blocks("../README.md", "Force a failover")
+    undo_setup, leave = read_blocks("leave.md", "Remove a cluster")
+
+    with cluster.expect_no_gap():
+        (install,) = re.findall(r".*sha256sum.*", run_on_workstation(cluster, join.text))
+        for node in cluster.nodes:
+            run_on_node(cluster, node, install)
+            # The nodes do not run systemd, so the installer skips these two steps.
+            cluster.run("systemctl enable eip-agent.service", node)
+            cluster.start_agent(node)
+        run_on_node(cluster, "n1", setup.text)
+        cluster.has_arbiter = True
+        cluster.wait_until_ready()
+        for node in cluster.nodes:
+            run_on_node(cluster, node, "sudo eip-agent doctor")
+        run_on_workstation(cluster, check.text)
+    run_on_workstation(cluster, switch_over.text)
+    cluster.wait_until_served("n2")
+
+    cluster.wait_until_ready()
+    cluster.switch_over()
+    cluster.wait_until_ready()
+    run_on_workstation(cluster, force_failover.text)
+    cluster.wait_until_served("n2")
+    cluster.wait_until_unbanned()
+
+    with cluster.expect_no_gap():
+        cluster.has_arbiter = False
+        for node in ("n2", "n1"):
+            run_on_node(cluster, node, undo_setup.text)
+        cluster.observe(30)
+        run_on_workstation(cluster, leave.text)
+        for node in cluster.nodes:
+            run_on_node(cluster, node, "sudo /usr/lib/eip-agent/uninstall")
+    cluster.wait_until_ready()
