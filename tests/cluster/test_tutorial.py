@@ -1,7 +1,7 @@
 """Runs the commands of the tutorial, the README and docs/leave.md on a cluster that has `awseip`.
 
-The emulator already has the network and the stack, whose commands other tests run. The timeline
-has the output of each command, from which the pages' examples are copied.
+The emulator already has the stack, whose deployment `tests/e2e/deploy` tests. To see the output
+from which the pages' examples are copied, run pytest with `-rP`.
 """
 
 from __future__ import annotations
@@ -11,11 +11,13 @@ import shlex
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 from tests import ROOT
 from tests.cluster.harness.cluster import Cluster
 from tests.cluster.harness.scenario import scenario
-from tests.e2e.docs.pages import read_blocks
+from tests.e2e.docs.ipv6_steps import add_ipv6
+from tests.e2e.docs.pages import Block, read_blocks
 from tests.e2e.docs.test_readme import SYSTEM_PATH
 
 TUTORIAL = "getting-started.md"
@@ -37,22 +39,23 @@ def remove_terminal_codes(output: str) -> str:
     return re.sub(r"\x1b\[[0-9;?]*[a-zA-Z]|\r", "", output)
 
 
-def run_on_workstation(cluster: Cluster, script: str) -> str:
-    """Run a script as an operator who can reach the floating IP, and return its output."""
+def run_on_workstation(cluster: Cluster, block: Block, **variables: str) -> str:
+    """Run a block as an operator who can reach the floating IP, and return its output."""
     aws, (n1, n2) = cluster.aws, cluster.world.nodes.values()
-    script = script.replace("203.0.113.10", cluster.client.network.address)
+    script = block.text.replace("203.0.113.1", cluster.client.network.address)
     script = script.replace("i-0123456789abcdef0", n1.instance_id)
     script = script.replace("i-0fedcba9876543210", n2.instance_id)
     key, secret = aws.credentials("operator")
     environment = {
         "PATH": SYSTEM_PATH,
         "PYTHONPATH": str(ROOT / "cli/src"),
-        "COLUMNS": "110",
+        "COLUMNS": "120",
         "AWS_PAGER": "",
         "AWS_ENDPOINT_URL": aws.endpoint_url,
         "AWS_DEFAULT_REGION": aws.region,
         "AWS_ACCESS_KEY_ID": key,
         "AWS_SECRET_ACCESS_KEY": secret,
+        **variables,
     }
     # The AWS CLI in Debian 12 is too old to read AWS_ENDPOINT_URL.
     functions = (
@@ -86,8 +89,14 @@ def test_documented_commands_migrate_switch_over_and_leave(cluster: Cluster) -> 
     (force_failover,) = read_blocks("../README.md", "Force a failover")
     undo_setup, leave = read_blocks("leave.md", "Remove a cluster")
 
+    cluster.world.add_internet_route()
+    cluster.observe(cluster.aws.describe_lag_seconds)
     with cluster.expect_no_gap():
-        (install,) = re.findall(r".*sha256sum.*", run_on_workstation(cluster, join.text))
+        add_ipv6(cluster.aws.client("ec2"), cluster.world, partial(run_on_workstation, cluster))
+        cluster.observe(cluster.aws.describe_lag_seconds)
+        output = run_on_workstation(cluster, join)
+        assert "WARNING" not in output
+        (install,) = re.findall(r".*sha256sum.*", output)
         for node in cluster.nodes:
             run_on_node(cluster, node, install)
             # The nodes do not run systemd, so the installer skips these two steps.
@@ -98,14 +107,14 @@ def test_documented_commands_migrate_switch_over_and_leave(cluster: Cluster) -> 
         cluster.wait_until_ready()
         for node in cluster.nodes:
             run_on_node(cluster, node, "sudo eip-agent doctor")
-        run_on_workstation(cluster, check.text)
-    run_on_workstation(cluster, switch_over.text)
+        run_on_workstation(cluster, check)
+    run_on_workstation(cluster, switch_over)
     cluster.wait_until_served("n2")
 
     cluster.wait_until_ready()
     cluster.switch_over()
     cluster.wait_until_ready()
-    run_on_workstation(cluster, force_failover.text)
+    run_on_workstation(cluster, force_failover)
     cluster.wait_until_served("n2")
     cluster.wait_until_unbanned()
 
@@ -114,7 +123,7 @@ def test_documented_commands_migrate_switch_over_and_leave(cluster: Cluster) -> 
         for node in ("n2", "n1"):
             run_on_node(cluster, node, undo_setup.text)
         cluster.observe(30)
-        run_on_workstation(cluster, leave.text)
+        run_on_workstation(cluster, leave)
         for node in cluster.nodes:
             run_on_node(cluster, node, "sudo /usr/lib/eip-agent/uninstall")
     cluster.wait_until_ready()

@@ -5,12 +5,11 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
-from ipaddress import ip_network
-from typing import Any
 
 import pytest
 
 from tests.e2e.cli.test_onboarding import ec2, fake_installer, join_args, reset_setup  # noqa: F401
+from tests.e2e.docs.ipv6_steps import add_ipv6
 from tests.e2e.docs.pages import Block, read_blocks
 from tests.support.cli_fixtures import Run
 from tests.support.cluster_driver import Cluster
@@ -26,11 +25,6 @@ def run_block(block: Block, **variables: str) -> str:
     return subprocess.check_output(command, env=os.environ | variables, text=True, timeout=200)
 
 
-def describe_interfaces(web: Cluster) -> Any:
-    ids = [node.interface_id for node in web.world.nodes.values()]
-    return ec2(web).describe_network_interfaces(NetworkInterfaceIds=ids)["NetworkInterfaces"]
-
-
 @pytest.fixture
 def web(cluster: Cluster, run: Run) -> Cluster:
     """Return a cluster in public subnets, whose nodes have no public address that they keep."""
@@ -43,25 +37,7 @@ def web(cluster: Cluster, run: Run) -> Cluster:
 
 
 def test_join_has_no_warning_after_the_steps_for_ipv6(run: Run, web: Cluster) -> None:
-    add_range, show_range, add_subnet, add_route, allow, assign = read_blocks(
-        "getting-started.md", "1. Check the network"
-    )
-    interfaces = describe_interfaces(web)
-    vpc = interfaces[0]["VpcId"]
-    in_vpc = [{"Name": "vpc-id", "Values": [vpc]}]
-    (table,) = ec2(web).describe_route_tables(Filters=in_vpc)["RouteTables"]
-    (gateway,) = {route["GatewayId"] for route in table["Routes"]} - {"local"}
-    (group,) = ec2(web).describe_security_groups(Filters=in_vpc)["SecurityGroups"]
-
-    run_block(add_range, VPC=vpc)
-    ranges = ip_network(run_block(show_range, VPC=vpc).strip()).subnets(new_prefix=64)
-    for interface in interfaces:
-        run_block(add_subnet, SUBNET=interface["SubnetId"], RANGE=str(next(ranges)))
-    run_block(add_route, TABLE=table["RouteTableId"], GATEWAY=gateway)
-    run_block(allow, GROUP=group["GroupId"])
-    for interface in interfaces:
-        run_block(assign, INTERFACE=interface["NetworkInterfaceId"])
-
+    add_ipv6(ec2(web), web.world, run_block)
     assert run(*join_args(web)).response["warnings"] == []
 
 
