@@ -61,7 +61,7 @@ lint: $(VENV)/.dev ## Check formatting, style, types, imports and the templates
 	$(PY) -m tools.lab.emulator.translate template.yaml > $(VENV)/translated.json
 	$(VENV)/bin/cfn-lint --template $(VENV)/translated.json examples/cluster/template.yaml \
 		examples/shared-vpc/template.yaml examples/kms-key/template.yaml \
-		examples/alerts/*.yaml
+		examples/alerts/*.yaml tools/acceptance/*.yaml
 
 docs: $(VENV)/.dev ## Regenerate the reference pages and build the site in dist/site/
 	@$(PY) -m tools.docs

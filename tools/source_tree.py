@@ -6,7 +6,7 @@ import shutil
 from pathlib import Path
 
 ROOT = Path(__file__).parents[1]
-_GENERATED = ("__pycache__", "node_modules", "build", "dist", "acceptance-report")
+_GENERATED = ("__pycache__", "node_modules", "build", "dist")
 
 
 def copy_project(destination: Path) -> Path:

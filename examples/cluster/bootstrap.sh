@@ -5,7 +5,7 @@
 #
 #   example-cluster-bootstrap all          Run all of the following steps in order.
 #   example-cluster-bootstrap install      Install the agent and any missing packages.
-#   example-cluster-bootstrap configure    Configure Corosync, the agent and the web page.
+#   example-cluster-bootstrap configure    Configure Corosync, the agent and nginx.
 #   example-cluster-bootstrap start        Start the services, or list them if systemd is not running.
 #   example-cluster-bootstrap cluster      Wait for both nodes, and then configure Pacemaker on n1.
 #
@@ -17,16 +17,16 @@ SETTINGS=/etc/eip-example.conf
 PACKAGE=/var/cache/eip-agent/eip-agent.deb
 AGENT_CONF=/etc/eip-agent/eip-agent.conf
 PAGE=/var/lib/eip-example-page
-PAGE_UNIT=/etc/systemd/system/eip-example-page.service
-PACKAGES="corosync iproute2 nftables pacemaker pacemaker-cli-utils pcs python3 resource-agents"
-SERVICES="eip-metadata-guard corosync pacemaker pcsd eip-agent eip-example-page"
+NGINX_CONF=/etc/nginx/eip-example.conf
+PACKAGES="corosync iproute2 nftables nginx pacemaker pacemaker-cli-utils pcs python3 resource-agents"
+SERVICES="eip-metadata-guard corosync pacemaker pcsd eip-agent"
 
 log() { echo "example-cluster-bootstrap: $*"; }
 fail() { log "$*" >&2; exit 1; }
 
 read_settings() {
     [ -r "$SETTINGS" ] || fail "$SETTINGS is missing. The stack's user data should have written it"
-    cluster_id= first_address= second_address= bus= table= key_secret= overlay_address= fallback=off
+    cluster_id= first_address= second_address= bus= table= function_url= key_secret= overlay_address= fallback=off
     # shellcheck source=/dev/null
     . "$SETTINGS"
     for name in cluster_id first_address second_address bus table key_secret; do
@@ -90,7 +90,6 @@ totem {
   transport: knet
   crypto_cipher: aes256
   crypto_hash: sha256
-  token: 1000
 }
 quorum {
   provider: corosync_votequorum
@@ -122,7 +121,7 @@ bus = $bus
 table = $table
 function_url = $function_url
 node_name = $node
-resources = eip${overlay_address:+ vip}
+resources = nginx${overlay_address:+ vip}
 fallback = $fallback
 CONF
     fetch_cluster_key | write /etc/corosync/authkey 400
@@ -134,26 +133,20 @@ CONF
 HTML
     listen_address=$address
     [ -z "$overlay_address" ] || listen_address=0.0.0.0
-    write "$PAGE_UNIT" 644 <<UNIT
-[Unit]
-Description=Example cluster web page that shows the node's name
-Wants=network-online.target
-After=network-online.target
-
-[Service]
-ExecStart=/usr/bin/python3 -m http.server --bind $listen_address --directory $PAGE 80
-DynamicUser=yes
-AmbientCapabilities=CAP_NET_BIND_SERVICE
-CapabilityBoundingSet=CAP_NET_BIND_SERVICE
-NoNewPrivileges=yes
-ProtectSystem=strict
-ProtectHome=yes
-PrivateDevices=yes
-Restart=always
-
-[Install]
-WantedBy=multi-user.target
-UNIT
+    write "$NGINX_CONF" 644 <<CONF
+user www-data;
+pid /run/nginx.pid;
+# By default, nginx keeps stderr open, and the resource agent waits until it is closed.
+error_log /var/log/nginx/error.log;
+events {}
+http {
+  access_log off;
+  server {
+    listen $listen_address:80;
+    root $PAGE;
+  }
+}
+CONF
     log "this is $node of $cluster_id, at $address"
 }
 
@@ -165,7 +158,7 @@ write() {
     mv "$1.new" "$1"
 }
 
-# Print the Corosync key from Secrets Manager. The agent's AWS client replaces the AWS CLI identity.
+# Print the Corosync key from Secrets Manager. The agent's AWS client makes the AWS CLI unnecessary.
 fetch_cluster_key() {
     for try in 1 2 3 4 5 6; do
         /usr/bin/python3 -BIS - "$AGENT_CONF" "$key_secret" <<'PYTHON' && return
@@ -205,6 +198,7 @@ PYTHON
 }
 
 start() {
+    systemctl disable nginx # Pacemaker starts nginx, on one node at a time.
     # shellcheck disable=SC2086 # Word splitting is intended.
     systemctl enable $SERVICES
     if [ -d /run/systemd/system ]; then
@@ -237,12 +231,12 @@ cluster() {
     fi
     pcs property set stonith-enabled=false no-quorum-policy=ignore
     pcs resource defaults update resource-stickiness=INFINITY migration-threshold=1
-    # The web page runs on both nodes, so the Elastic IP follows a placeholder. In a real cluster, it
-    # follows the resource of your service. The group keeps both IPs on the same node.
-    create_resource eip ocf:pacemaker:Dummy --group example
+    # The Elastic IP follows nginx, which is an ordinary resource. The overlay IP follows vip, and
+    # the group keeps both on the same node.
+    create_resource nginx ocf:heartbeat:nginx "configfile=$NGINX_CONF" op monitor interval=10s timeout=30s --group website
     if [ -n "$overlay_address" ]; then
         # Linux accepts traffic for a local address on any interface, and every node has lo.
-        create_resource vip ocf:heartbeat:IPaddr2 "ip=$overlay_address" cidr_netmask=32 nic=lo --group example
+        create_resource vip ocf:heartbeat:IPaddr2 "ip=$overlay_address" cidr_netmask=32 nic=lo --group website
     fi
     # Each attempt waits a minute for the agent. A new IAM role can take several minutes to work.
     for try in 1 2 3 4 5; do

@@ -1,7 +1,7 @@
 AWSTemplateFormatVersion: "2010-09-09"
 Description: >-
-  EIP Arbiter example cluster: two Pacemaker nodes in two Availability Zones, with an Elastic IP that the
-  arbiter moves between them. See docs/getting-started.md.
+  EIP Arbiter example cluster: two Pacemaker nodes in two Availability Zones, without fencing. Pacemaker
+  runs nginx on one of them, and an Elastic IP follows it.
 
 Parameters:
   ArbiterStack:
@@ -676,7 +676,7 @@ Resources:
       Tags:
         - {Key: Name, Value: !Ref ClusterId}
         - {Key: "eip-arbiter:cluster", Value: !Ref ClusterId}
-        - {Key: "eip-arbiter:resource", Value: eip}
+        - {Key: "eip-arbiter:resource", Value: nginx}
         - {Key: "eip-arbiter:stack", Value: !Ref ArbiterStack}
 
   EndpointGroup:

@@ -22,6 +22,8 @@ from functools import partial
 
 import pytest
 
+from tools.acceptance.deployment import AGENT_STATUS
+from tools.acceptance.nodes import build_probe_command
 from tools.lab.cluster import config, network, sandbox
 from tools.lab.cluster.real import RealCluster
 from tools.lab.deployment import ROOT
@@ -37,7 +39,7 @@ ADDRESSES = {"n1": "10.0.0.10", "n2": "10.0.1.10"}
 PACKAGES_PORT = 8081
 BOOTSTRAP = "/usr/lib/eip-agent/example-cluster-bootstrap"
 CACHED_BOOTSTRAP = "/var/cache/eip-agent/example-cluster-bootstrap"
-SERVICES = "eip-metadata-guard corosync pacemaker pcsd eip-agent eip-example-page"
+SERVICES = "eip-metadata-guard corosync pacemaker pcsd eip-agent"
 PREFIX = "example-cluster-bootstrap: "
 USER_DATA = "/var/lib/user-data"
 LOG = "/var/log/cloud-init-output.log"
@@ -183,14 +185,10 @@ def test_user_data_configures_the_node_and_prints_the_steps_that_need_systemd(
             ),
         ], output
         node = example.cluster.node(name)
-        for unit in (
-            "corosync",
-            "pacemaker",
-            "eip-agent",
-            "eip-example-page",
-            "eip-metadata-guard",
-        ):
+        for unit in ("corosync", "pacemaker", "eip-agent", "eip-metadata-guard"):
             assert node.run(["systemctl", "is-enabled", unit]).stdout.strip() == "enabled"
+        nginx = node.run(["systemctl", "is-enabled", "nginx"], check=False)
+        assert nginx.stdout.strip() == "disabled", "only Pacemaker may start nginx"
 
 
 def test_both_nodes_have_the_same_corosync_key_and_only_root_can_read_it(
@@ -216,20 +214,11 @@ def test_only_root_and_the_agent_can_reach_instance_metadata(example: ExampleClu
         assert (result.returncode == 0) is is_allowed, (user, result.returncode)
 
 
-def test_web_page_unit_passes_systemd_verification(example: ExampleCluster) -> None:
-    unit = "/etc/systemd/system/eip-example-page.service"
-    result = example.cluster.run("n1", ["systemd-analyze", "verify", unit], check=False)
-    assert result.returncode == 0, result.stderr
-
-
 def start_services(example: ExampleCluster, name: str) -> None:
     """Start the services that systemd would start on the node."""
-    cluster, node = example.cluster, example.cluster.node(name)
+    cluster = example.cluster
     cluster.start(name)
     start_agent(cluster, name, env={"EIP_AGENT_ENDPOINT_URL": example.aws.endpoint_url})
-    unit = node.path("/etc/systemd/system/eip-example-page.service").read_text()
-    (command,) = [line for line in unit.splitlines() if line.startswith("ExecStart=")]
-    node.spawn(command.removeprefix("ExecStart=").split(), log="page.log")
 
 
 def run_cluster_step(example: ExampleCluster, name: str) -> list[str]:
@@ -237,8 +226,12 @@ def run_cluster_step(example: ExampleCluster, name: str) -> list[str]:
     return result.stdout.splitlines()
 
 
-def fetch_page(example: ExampleCluster, client: str, address: str) -> str:
-    return example.cluster.run(client, ["curl", "-fsS", "-m", "2", f"http://{address}/"]).stdout
+def assert_only_this_node_serves_the_page(example: ExampleCluster, server: str) -> None:
+    for name, address in ADDRESSES.items():
+        (client,) = ADDRESSES.keys() - {name}
+        command = ["curl", "-fsS", "-m", "10", f"http://{address}/"]
+        page = example.cluster.run(client, command, check=False).stdout
+        assert (f"This is {name} of web, at {address}." in page) is (name == server), page
 
 
 def test_cluster_step_configures_pacemaker_and_assigns_the_ip(example: ExampleCluster) -> None:
@@ -257,8 +250,8 @@ def test_cluster_step_configures_pacemaker_and_assigns_the_ip(example: ExampleCl
     assert output["n1"][-1].startswith(f"{PREFIX}the cluster is running")
     # Check both in one condition: `crm_mon` may briefly show nothing while the second node joins.
     cluster.wait_until(
-        lambda: cluster.started_on("eip") == (example.world.holder(),),
-        "eip runs only on the node that has the IP",
+        lambda: cluster.started_on("nginx") == (example.world.holder(),),
+        "nginx runs only on the node that has the IP",
     )
     properties = cluster.pcs("n1", "property", "config")
     for expected in ("stonith-enabled: false", "no-quorum-policy: ignore"):
@@ -266,9 +259,7 @@ def test_cluster_step_configures_pacemaker_and_assigns_the_ip(example: ExampleCl
     defaults = cluster.pcs("n1", "resource", "defaults", "config")
     for expected in ("resource-stickiness=INFINITY", "migration-threshold=1"):
         assert expected in defaults
-    for client, server in (("n1", "n2"), ("n2", "n1")):
-        text = fetch_page(example, client, ADDRESSES[server])
-        assert f"This is {server} of web, at {ADDRESSES[server]}." in text
+    assert_only_this_node_serves_the_page(example, cluster.started_on("nginx")[0])
 
 
 def test_cluster_step_is_idempotent(example: ExampleCluster) -> None:
@@ -288,17 +279,29 @@ def test_doctor_passes_on_both_nodes(example: ExampleCluster) -> None:
         example.cluster.wait_until(partial(is_healthy, name), f"the doctor passes on {name}")
 
 
+def test_commands_of_the_acceptance_test_work_on_a_node(example: ExampleCluster) -> None:
+    environment = {"EIP_AGENT_ENDPOINT_URL": example.aws.endpoint_url}
+    for action, outcome in (
+        ("DescribeAddresses", "allowed"),
+        ("AllocateAddress", "UnauthorizedOperation"),
+    ):
+        command = ["sh", "-c", build_probe_command("ec2", {"Action": action})]
+        assert example.cluster.run("n1", command, env=environment).stdout.strip() == outcome
+    assert example.cluster.run("n1", ["sh", "-c", AGENT_STATUS], check=False).returncode == 0
+
+
 def test_planned_stop_moves_the_ip_once(example: ExampleCluster) -> None:
     cluster = example.cluster
-    (active,) = cluster.started_on("eip")
+    (active,) = cluster.started_on("nginx")
     (standby,) = set(cluster.nodes) - {active}
     before = len(example.aws.journal.moves())
     cluster.stop(active)
-    cluster.wait_started("eip", standby)
+    cluster.wait_started("nginx", standby)
     cluster.wait_until(lambda: example.world.holder() == standby, f"the IP moves to {standby}")
     moves = example.aws.journal.moves()[before:]
     assert [m.operation for m in moves] == ["AssociateAddress"]
     assert moves[0].principal == "Arbitration"
+    assert_only_this_node_serves_the_page(example, standby)
 
 
 def test_configure_step_rejects_a_wrong_or_missing_node_address(example: ExampleCluster) -> None:

@@ -1,8 +1,8 @@
-"""The acceptance test, which measures EIP Arbiter in a real AWS account.
+"""The acceptance test, which checks the project's assumptions in a real AWS account.
 
-It deploys the arbiter and the example cluster, checks the AWS behavior that the arbiter relies on
-but that AWS does not document, writes a report and deletes everything. It uses only boto3, the
-stack outputs and the arbiter's API, so it can also run against the AWS emulator.
+A run deploys the arbiter and the example cluster, checks the unverified assumptions in
+docs/internals/aws-assumptions.md, measures two failovers, deletes everything and prints a report.
+Every resource belongs to one of four CloudFormation stacks, which carry the tag of the run.
 
-Start with `steps`, which lists what a run does, and `checks`, which lists what the report contains.
+Start with `checks`, which lists what a run does, and `runner`, which runs that list.
 """

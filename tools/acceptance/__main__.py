@@ -3,102 +3,71 @@
 from __future__ import annotations
 
 import argparse
-import contextlib
 import functools
 import ipaddress
 import re
 import sys
-import time
-from collections.abc import Mapping, Sequence
-from pathlib import Path
+from collections.abc import Sequence
 from typing import Any
 
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
-from tools.acceptance.cleanup import Cleanup
+from tools.acceptance.cleanup import find_resources
 from tools.acceptance.errors import AcceptanceError
-from tools.acceptance.packaging import SamBuilder
 from tools.acceptance.plan import format_plan
-from tools.acceptance.run import Account, Names
-from tools.acceptance.runner import EXIT_LEFTOVERS, run_acceptance_test
-from tools.acceptance.timing import TIME_LIMIT_MINUTES, Timing
-from tools.acceptance.web_client import WebClient
+from tools.acceptance.run import Run
+from tools.acceptance.runner import ExitStatus, clean_up, run_acceptance_test
+from tools.acceptance.sam import Sam
+from tools.acceptance.web_client import find_public_ip
 from tools.credentials import Session
 
-_CONFIG = Config(retries={"mode": "standard", "total_max_attempts": 5}, read_timeout=60)
-"""The test measures how long EC2 calls take, so a slow call must not time out and be retried."""
+_CONFIG = Config(retries={"mode": "standard", "total_max_attempts": 5})
 _S3_CONFIG = Config(
     signature_version="s3v4",
     s3={"addressing_style": "virtual", "us_east_1_regional_endpoint": "regional"},
 )
 """The global endpoint of a new bucket redirects for hours, and nodes do not follow redirects."""
-_EXIT_NOT_STARTED = 2
-_CLEANUP_MINUTES = 15
-
-
-def log(message: str) -> None:
-    """Print a progress message with the current time."""
-    # A closed terminal must not abort the cleanup.
-    with contextlib.suppress(OSError):
-        print(time.strftime("%H:%M:%S"), message, flush=True)
+_SESSION_SECONDS = 90 * 60
+"""How long the credentials must stay valid. This is three times the expected duration of a run."""
 
 
 def parse_arguments(argv: Sequence[str] | None = None) -> argparse.Namespace:
     """Parse and validate the command line."""
     parser = argparse.ArgumentParser(
         prog="python -m tools.acceptance",
-        description="Deploy EIP Arbiter and a two-node cluster in your AWS account, measure them, "
-        "write a report and delete everything. Without --yes, only print the plan and its cost.",
+        description="Deploy EIP Arbiter and a two-node cluster in your AWS account, check them, "
+        "delete everything and print a report. Without --yes, only print the plan and its cost.",
         epilog="Exit status: 0 if all checks passed, 1 if a check did not pass, 2 if the test "
         "could not start, 3 if resources could not be deleted.",
     )
     add = parser.add_argument
+    add("--yes", action="store_true", help="create and delete resources, which costs money")
     add("--account", metavar="ID", help="AWS account ID, which must match your credentials")
     add("--region", help="AWS region (default: from your AWS configuration)")
     add("--profile", help="AWS profile")
-    add("--name", default="eip-acceptance", help="prefix of resource names (default: %(default)s)")
+    add("--name", default="eip-acceptance", help="prefix of stack names (default: %(default)s)")
     add("--permissions-boundary", metavar="ARN", default="", help="boundary for every IAM role")
     add("--kms-key", metavar="ARN", default="", help="customer-managed KMS key for the arbiter")
-    add("--yes", action="store_true", help="create and delete resources, which costs money")
-    add("--dry-run", action="store_true", help="only print the plan and its cost (the default)")
-    add("--clean-up", action="store_true", help="list leftover resources; delete them with --yes")
-    add("--keep", action="store_true", help="keep all resources after the run, for inspection")
-    add("--resume", action="store_true", help="continue the run whose report is in --report")
-    add("--minutes", type=int, default=TIME_LIMIT_MINUTES, help="time limit (default: %(default)s)")
     add(
         "--client-address",
         type=ipaddress.IPv4Address,
         metavar="IP",
         help="this machine's public IPv4 address (default: from checkip.amazonaws.com)",
     )
-    add(
-        "--report",
-        type=Path,
-        default=Path("acceptance-report"),
-        metavar="DIR",
-        help="directory for the report (default: %(default)s)",
-    )
+    add("--clean-up", action="store_true", help="list leftover resources; delete them with --yes")
     args = parser.parse_args(argv)
     if args.account and not re.fullmatch(r"\d{12}", args.account):
         parser.error("--account must have 12 digits")
     if not re.fullmatch(r"[a-z][a-z0-9-]{0,23}", args.name):
         parser.error("--name must start with a letter and have at most 24 characters: a-z, 0-9, -")
-    if args.minutes < 1:
-        parser.error("--minutes must be at least 1")
-    if args.resume and args.clean_up:
-        parser.error("specify either --resume or --clean-up, not both")
-    if args.resume and not args.yes:
-        parser.error("--resume costs money, so it requires --yes and --account")
-    if args.yes and args.dry_run:
-        parser.error("specify either --yes or --dry-run, not both")
     if args.yes and not args.account:
         parser.error("--yes requires --account, to confirm which account will be changed")
     return args
 
 
-def connect(session: Any, args: argparse.Namespace) -> Account:
-    """Return the account that the session's credentials belong to.
+def connect(session: Any, args: argparse.Namespace) -> Run:
+    """Return a run in the account that the session's credentials belong to.
 
     Raises:
         AcceptanceError: No region is configured, or the account does not match `--account`.
@@ -112,80 +81,45 @@ def connect(session: Any, args: argparse.Namespace) -> Account:
         config = _S3_CONFIG if service == "s3" else _CONFIG
         return session.client(service, region_name=region, config=config)
 
-    def create_ec2_client(credentials: Mapping[str, Any]) -> Any:
-        return session.client(
-            "ec2",
-            region_name=region,
-            config=_CONFIG,
-            aws_access_key_id=credentials["AccessKeyId"],
-            aws_secret_access_key=credentials["SecretAccessKey"],
-            aws_session_token=credentials["SessionToken"],
-        )
-
     caller = get_client("sts").get_caller_identity()
     if args.account and caller["Account"] != args.account:
         raise AcceptanceError(
             f"Your credentials belong to account {caller['Account']} ({caller['Arn']}), "
             f"but --account is {args.account}."
         )
-    names = Names(args.name, caller["Account"], region)
-    web_client = WebClient(str(args.client_address or ""))
-    return Account(
-        get_client,
-        names,
-        {},
-        web_client,
-        create_ec2_client,
-        args.permissions_boundary,
-        args.kms_key,
+    return Run(
+        name=args.name,
+        account=caller["Account"],
+        region=region,
+        client=get_client,
+        sam=Sam(region, args.profile),
+        permissions_boundary=args.permissions_boundary,
+        kms_key=args.kms_key,
     )
 
 
-def main(argv: Sequence[str] | None = None, session: Any = None) -> int:
-    """Run the command and return its exit status."""
+def main(argv: Sequence[str] | None = None, session: Any = None) -> ExitStatus:
+    """Run the command and return its exit status. `session` replaces the boto3 session."""
     args = parse_arguments(argv)
     if not args.yes and not args.clean_up:
-        names = Names(args.name, args.account or "ACCOUNT", args.region or "REGION")
-        print(format_plan(names, args.minutes))
-        print("\nThis was a dry run. To start the test, add --yes and --account. For example:")
-        print('  make acceptance ARGS="--yes --account 123456789012 --region eu-central-1"')
-        return 0
+        print(format_plan(args.name), end="")
+        return ExitStatus.PASSED
     try:
         session = session or Session(args.profile, args.region)
-        account = connect(session, args)
+        run = connect(session, args)
+        if not args.yes:
+            print(f"Found: {', '.join(find_resources(run)) or 'nothing'}")
+            print("Nothing was deleted. To delete the run's resources, add --yes and --account.")
+            return ExitStatus.PASSED
         if args.clean_up:
-            return clean_up(account, dry_run=not args.yes)
+            return ExitStatus.PASSED if clean_up(run) else ExitStatus.RESOURCES_REMAIN
         # If the credentials expired before the cleanup, the resources would keep costing money.
-        session.require_mfa_lifetime(60 * (args.minutes + _CLEANUP_MINUTES))
-        builder = SamBuilder(account.names.region, args.profile)
-        builder.require_tools()
-        return run_acceptance_test(
-            account,
-            builder,
-            args.report,
-            timing=Timing(time_limit=60.0 * args.minutes),
-            log=log,
-            keep=args.keep,
-            resume=args.resume,
-        )
+        session.require_mfa_lifetime(_SESSION_SECONDS)
+        run.client_ip = str(args.client_address or find_public_ip())
+        return run_acceptance_test(run)
     except (AcceptanceError, BotoCoreError, ClientError) as error:
         print(f"Error: {error}", file=sys.stderr)
-        return _EXIT_NOT_STARTED
-
-
-def clean_up(account: Account, *, dry_run: bool) -> int:
-    """Delete or list the resources of an earlier run, and return the exit status."""
-    cleanup = Cleanup(account, Timing(), log)
-    if dry_run:
-        for resource in cleanup.find():
-            log(f"Would delete {resource.name}")
-        log("This was a dry run. To delete resources, add --yes and --account.")
-        return 0
-    leftovers = cleanup.delete()
-    for leftover in leftovers:
-        log(f"LEFT IN THE ACCOUNT: {leftover}")
-    log("Check the resources above manually." if leftovers else "No resources are left.")
-    return EXIT_LEFTOVERS if leftovers else 0
+        return ExitStatus.NOT_STARTED
 
 
 if __name__ == "__main__":

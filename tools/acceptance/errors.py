@@ -6,22 +6,11 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 
 class AcceptanceError(Exception):
-    """An anticipated failure, with a message for the user."""
+    """An anticipated error, with a message for the user. It proves nothing about an assumption."""
 
 
-class WaitTimeoutError(AcceptanceError):
-    """A condition was not met in time."""
-
-
-class NodeUnreachableError(AcceptanceError):
-    """A node did not respond to a Systems Manager command."""
-
-
-class PrerequisiteError(AcceptanceError):
-    """A check must be skipped because of the result of an earlier check."""
-
-    def __init__(self, check_id: str) -> None:
-        super().__init__(f"requires `{check_id}`")
+class CheckFailedError(AcceptanceError):
+    """A check has observed something other than what the project assumes."""
 
 
 def describe_error(error: Exception) -> str:

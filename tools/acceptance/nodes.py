@@ -1,86 +1,81 @@
-"""Shell commands on the cluster's nodes, via Systems Manager."""
+"""Shell commands on the cluster's nodes, as root via Systems Manager."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any
+import json
+import shlex
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, NamedTuple
 
 from botocore.exceptions import ClientError
 
-from tools.acceptance.errors import AcceptanceError, NodeUnreachableError
+from tools.acceptance.errors import AcceptanceError
 from tools.acceptance.timing import Timing
 
-_UNFINISHED = {"Pending", "InProgress", "Delayed"}
-_MAX_LABEL_LENGTH = 100
+AGENT_LIBRARY = "/usr/lib/eip-agent"
+_PROBE = Path(__file__).with_name("probe.py")
+
+
+class CommandResult(NamedTuple):
+    """The result of a command that has finished.
+
+    Attributes:
+        succeeded: True if the exit status was 0.
+        output: The standard output, followed by the standard error.
+    """
+
+    succeeded: bool
+    output: str
+
+
+def build_probe_command(service: str, parameters: Mapping[str, str]) -> str:
+    """Return a command that runs probe.py without leaving a file on the node."""
+    arguments = shlex.join([service, json.dumps(parameters)])
+    python = f"PYTHONPATH={AGENT_LIBRARY} python3 -BPS"
+    return f"{python} - {arguments} <<'PROBE'\n{_PROBE.read_text()}PROBE"
 
 
 class Nodes:
-    """Runs commands on instances that are registered with Systems Manager.
-
-    A node that temporarily has no access to AWS receives its command later, so the default timeout
-    is long. After a node has exceeded that timeout, it gets a short one until it responds again.
-    """
+    """Runs commands on instances."""
 
     def __init__(self, ssm: Any, timing: Timing) -> None:
         self._ssm, self._timing = ssm, timing
-        self._unreachable: set[str] = set()
 
-    def wait_until_online(self, instances: Sequence[str]) -> None:
-        """Wait until the SSM Agent of each instance has registered."""
+    def is_online(self, instance: str) -> bool:
+        """Return True if an instance's SSM Agent has registered."""
+        filters = [{"Key": "InstanceIds", "Values": [instance]}]
+        response = self._ssm.describe_instance_information(Filters=filters)
+        return any(entry["PingStatus"] == "Online" for entry in response["InstanceInformationList"])
 
-        def are_online() -> bool:
-            entries = self._ssm.describe_instance_information(
-                Filters=[{"Key": "InstanceIds", "Values": list(instances)}]
-            )["InstanceInformationList"]
-            online = {entry["InstanceId"] for entry in entries if entry["PingStatus"] == "Online"}
-            return online == set(instances)
-
-        description = f"{' and '.join(instances)} to register with Systems Manager"
-        self._timing.wait_for(are_online, description, self._timing.boot_timeout)
-
-    def run(self, instance: str, *commands: str, timeout: float | None = None) -> str:
-        """Run commands on one node and return their standard output.
-
-        Raises:
-            NodeUnreachableError: The commands did not finish in time.
-            AcceptanceError: The commands failed. The message includes their error output.
-        """
-        limit = self._timing.command_timeout if timeout is None else timeout
-        if instance in self._unreachable:
-            limit = min(limit, self._timing.associate_window)
+    def run(self, instance: str, command: str, timeout_seconds: float = 0) -> CommandResult:
+        """Run a shell command. Raise `AcceptanceError` if it does not finish in time."""
         command_id = self._ssm.send_command(
             InstanceIds=[instance],
             DocumentName="AWS-RunShellScript",
-            Parameters={"commands": list(commands), "executionTimeout": [str(int(limit))]},
-            TimeoutSeconds=max(30, int(limit)),
+            Parameters={"commands": [command]},
         )["Command"]["CommandId"]
-        interval = self._timing.fast_poll_interval
-        result = self._timing.poll(
-            lambda: self._get_result(command_id, instance), limit + interval, interval
-        )
-        timed_out = result is None or result["Status"] == "TimedOut"
-        # Exceeding a caller's short timeout does not prove that the node is unreachable.
-        if timed_out and timeout is None:
-            self._unreachable.add(instance)
-        elif result is not None:
-            self._unreachable.discard(instance)
-        label = commands[-1]
-        if len(label) > _MAX_LABEL_LENGTH:
-            label = f"{label[:_MAX_LABEL_LENGTH]}..."
+        result = self._timing.poll(lambda: self._get_result(command_id, instance), timeout_seconds)
         if result is None:
-            raise NodeUnreachableError(f"{instance} did not respond within {limit:.0f} s: {label}")
-        if result["Status"] != "Success":
-            stderr = result["StandardErrorContent"].strip()[-600:]
-            error_type = NodeUnreachableError if timed_out else AcceptanceError
-            raise error_type(f"{instance}: {result['StatusDetails']}: {label}: {stderr}")
-        return str(result["StandardOutputContent"])
+            raise AcceptanceError(f"A Systems Manager command did not finish on {instance}")
+        return result
 
-    def _get_result(self, command_id: str, instance: str) -> Any:
+    def call_aws(self, instance: str, service: str, parameters: Mapping[str, str]) -> str:
+        """Make an AWS call from a node. See probe.py for the arguments and the result."""
+        result = self.run(instance, build_probe_command(service, parameters))
+        if not result.succeeded:
+            raise AcceptanceError(f"The probe failed on {instance}: {result.output}")
+        return result.output
+
+    def _get_result(self, command_id: str, instance: str) -> CommandResult | None:
         try:
-            result = self._ssm.get_command_invocation(CommandId=command_id, InstanceId=instance)
+            response = self._ssm.get_command_invocation(CommandId=command_id, InstanceId=instance)
         except ClientError as error:
             # Systems Manager is eventually consistent, so a new command may not be visible yet.
             if error.response["Error"]["Code"] == "InvocationDoesNotExist":
                 return None
             raise
-        return None if result["Status"] in _UNFINISHED else result
+        if response["Status"] not in {"Success", "Failed"}:
+            return None
+        output = response["StandardOutputContent"] + response["StandardErrorContent"]
+        return CommandResult(response["Status"] == "Success", output.strip())

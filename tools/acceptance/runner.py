@@ -1,210 +1,144 @@
-"""The life cycle of a run: check the preconditions, run the steps, and always clean up."""
+"""The life cycle of a run: run the checks, always clean up, and print the report."""
 
 from __future__ import annotations
 
 import contextlib
 import signal
-import tempfile
-import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from enum import IntEnum
 from pathlib import Path
 from types import FrameType
+from typing import Literal, NamedTuple
 
-from tools.acceptance import report
-from tools.acceptance.checks import Result
-from tools.acceptance.cleanup import Cleanup
-from tools.acceptance.errors import AcceptanceError, describe_error
-from tools.acceptance.measurements import capacity
-from tools.acceptance.packaging import Builder
-from tools.acceptance.run import Account, Run, build_filters
-from tools.acceptance.steps import MEASUREMENT_STEPS, SETUP_STEPS, Step, run_steps
-from tools.acceptance.timing import Timing
+from tools.acceptance.checks import CHECKS, Check
+from tools.acceptance.cleanup import delete_resources, find_resources
+from tools.acceptance.errors import AcceptanceError, CheckFailedError, describe_error
+from tools.acceptance.run import Run
 
-EXIT_LEFTOVERS = 3
-_TIME_LIMIT_SIGNAL = signal.SIGUSR1
-_STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, _TIME_LIMIT_SIGNAL)
-_KEPT_NOTE = "All resources were kept because of --keep. They cost money until you use --clean-up."
-_UNFINISHED_NOTE = "The run has not finished. If it was killed, use --resume or --clean-up."
+_STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
-class RunStopped(BaseException):
-    """A signal stopped the run. This is not an `Exception`, so that no step can swallow it."""
+class ExitStatus(IntEnum):
+    """The exit status of the command."""
+
+    PASSED = 0
+    NOT_PASSED = 1
+    NOT_STARTED = 2
+    RESOURCES_REMAIN = 3
+
+
+class Result(NamedTuple):
+    """The result of a check.
+
+    Attributes:
+        status: `failed` contradicts an assumption, and `error` means that nothing was learned.
+        message: What the check has observed.
+    """
+
+    status: Literal["passed", "failed", "error", "skipped"]
+    message: str
+
+
+_SKIPPED = Result("skipped", "the run ended before this check")
+
+
+def log(message: str) -> None:
+    """Print a progress message with the current time."""
+    with contextlib.suppress(OSError):  # A closed terminal must not abort the cleanup.
+        print(time.strftime("%H:%M:%S"), message, flush=True)
+
+
+def run_acceptance_test(run: Run, checks: Sequence[Check] = CHECKS) -> ExitStatus:
+    """Run the checks, clean up, and print the report.
+
+    Raises:
+        AcceptanceError: Resources with the run's names exist. Nothing was changed.
+    """
+    if existing := find_resources(run):
+        raise AcceptanceError(
+            f"These resources already exist: {', '.join(existing)}. "
+            "If an earlier run left them, use --clean-up. Otherwise, use another --name."
+        )
+    results = dict.fromkeys(checks, _SKIPPED)
+    with _interrupt_once() as ignore_signals:
+        try:
+            for check in checks:
+                log(f"Checking: {check.expectation}")
+                results[check] = _run_check(run, check)
+                if check.is_required and results[check].status != "passed":
+                    break
+        except KeyboardInterrupt:
+            log("Interrupted")
+        finally:
+            with contextlib.suppress(KeyboardInterrupt):  # A signal may arrive at this moment.
+                ignore_signals()
+            is_clean = clean_up(run)
+    print(format_report(run, results, is_clean=is_clean))
+    if not is_clean:
+        return ExitStatus.RESOURCES_REMAIN
+    has_passed = all(result.status == "passed" for result in results.values())
+    return ExitStatus.PASSED if has_passed else ExitStatus.NOT_PASSED
+
+
+def clean_up(run: Run) -> bool:
+    """Delete the run's resources, and print what remains. Return True if nothing remains."""
+    leftovers = delete_resources(run, log)
+    for leftover in leftovers:
+        log(f"LEFT IN THE ACCOUNT: {leftover}")
+    log("Fix the errors, then use --clean-up." if leftovers else "No resources are left.")
+    return not leftovers
+
+
+def format_report(run: Run, results: Mapping[Check, Result], *, is_clean: bool) -> str:
+    """Return the report. It is meant to be shared, so it does not identify the user."""
+    lines = [f"\nAcceptance test report for {run.region}, {time.strftime('%Y-%m-%d')}\n"]
+    for check, result in results.items():
+        lines.append(f"{result.status:<8} {check.id}: {check.expectation}")
+        lines += [f"{'':<8} {line}" for line in result.message.splitlines()]
+    lines.append("\nAll resources were deleted." if is_clean else "\nRESOURCES REMAIN. See above.")
+    return (
+        "\n".join(lines)
+        .replace(run.account, "ACCOUNT")
+        .replace(run.client_ip, "CLIENT-ADDRESS")
+        .replace(f"{Path.home()}/", "~/")
+    )
+
+
+def _run_check(run: Run, check: Check) -> Result:
+    try:
+        return Result("passed", check.function(run))
+    except CheckFailedError as error:
+        return Result("failed", str(error))
+    except Exception as error:  # noqa: BLE001 - the other checks can still run
+        return Result("error", describe_error(error))
 
 
 @contextlib.contextmanager
-def stop_on_signal(log: Callable[[str], None], time_limit: float) -> Iterator[Callable[[], None]]:
-    """Raise `RunStopped` on the first signal, or after `time_limit` seconds.
+def _interrupt_once() -> Iterator[Callable[[], None]]:
+    """Raise `KeyboardInterrupt` on the first signal that asks the process to stop.
 
-    Later signals are only logged, because a second Ctrl-C would abort the cleanup and leave
-    resources that cost money. The time limit also uses a signal, so that it interrupts any wait.
+    Later signals are only logged, because they would abort the cleanup and leave resources that
+    cost money.
 
     Yields:
         A function to call before the cleanup. After that, even a first signal is only logged.
     """
     is_finishing = False
 
-    def handle_signal(number: int, _frame: FrameType | None) -> None:
-        nonlocal is_finishing
-        if is_finishing:
-            log("Still cleaning up. Please wait, or use kill -9 and run again with --clean-up.")
-            return
-        is_finishing = True
-        cause = "the time limit" if number == _TIME_LIMIT_SIGNAL else signal.Signals(number).name
-        raise RunStopped(cause)
-
     def ignore_signals() -> None:
         nonlocal is_finishing
         is_finishing = True
-        timer.cancel()
 
-    thread_id = threading.get_ident()
-    timer = threading.Timer(time_limit, signal.pthread_kill, (thread_id, _TIME_LIMIT_SIGNAL))
+    def handle_signal(_number: int, _frame: FrameType | None) -> None:
+        if not is_finishing:
+            ignore_signals()
+            raise KeyboardInterrupt
+        log("Still cleaning up. Please wait, or use kill -9 and run again with --clean-up.")
+
     previous_handlers = {number: signal.signal(number, handle_signal) for number in _STOP_SIGNALS}
-    timer.start()
     try:
         yield ignore_signals
     finally:
-        ignore_signals()
-        timer.join()
         for number, handler in previous_handlers.items():
             signal.signal(number, handler)
-
-
-def run_acceptance_test(
-    account: Account,
-    builder: Builder,
-    folder: Path,
-    *,
-    timing: Timing,
-    log: Callable[[str], None],
-    keep: bool = False,
-    resume: bool = False,
-    steps: Sequence[Step] = MEASUREMENT_STEPS,
-) -> int:
-    """Deploy both stacks, run the measurements, clean up and write the report.
-
-    Args:
-        account: The account and region to use.
-        builder: Builds the arbiter's template and the agent package.
-        folder: The directory for the report.
-        timing: The timeouts and intervals.
-        log: Prints a progress message.
-        keep: Skip the cleanup, for example to inspect the dashboard.
-        resume: Continue the run whose report is in `folder`.
-        steps: The steps to run after the setup.
-
-    Returns:
-        The exit status: 0 if all checks passed, 1 if a check did not pass or the report could not
-        be written, and 3 if resources could not be deleted.
-    """
-    report.require_writable(folder)
-    run, cleanup = Run(account, timing, log), Cleanup(account, timing, log)
-    started_at = _prepare(run, cleanup, folder, resume=resume)
-    run.save = lambda: _write_report(run, folder, started_at, [_UNFINISHED_NOTE])
-    leftovers, skip_reason = list[str](), "The run ended before this check"
-    with stop_on_signal(log, timing.time_limit) as ignore_signals:
-        try:
-            run.save()
-            set_up(run, builder)
-            run_steps(run, steps)
-        except RunStopped as cause:
-            skip_reason = f"Stopped by {cause}"
-            log(skip_reason)
-        finally:
-            with contextlib.suppress(RunStopped):  # A signal may arrive at this very moment.
-                ignore_signals()
-            log(_KEPT_NOTE if keep else "Cleaning up")
-            if not keep:
-                leftovers = cleanup.delete()
-            # Leftovers cost money, so print them before anything else can fail.
-            for leftover in leftovers:
-                log(f"LEFT IN THE ACCOUNT: {leftover}")
-            for step in (*SETUP_STEPS, *steps):
-                for check_id in step.check_ids:
-                    run.results.setdefault(check_id, Result(check_id, skip_reason, "skipped"))
-            paths = _write_report(run, folder, started_at, [_KEPT_NOTE] if keep else leftovers)
-            for path in paths:
-                log(f"Wrote {path}")
-    if leftovers:
-        log("Resources are left. Check your credentials, then use --resume or --clean-up.")
-        return EXIT_LEFTOVERS
-    statuses = {result.status for result in run.results.values()}
-    return 0 if paths and statuses <= {"passed", "unsupported"} else 1
-
-
-def set_up(run: Run, builder: Builder) -> None:
-    """Deploy both stacks and wait for a healthy cluster. Record any failure as a result."""
-    with tempfile.TemporaryDirectory() as work_dir:
-        run.build_template = lambda: builder.build_template(run.names.bucket, Path(work_dir))
-        run.build_agent_package = lambda: builder.build_agent_package(Path(work_dir))
-        run_steps(run, SETUP_STEPS)
-
-
-def _prepare(run: Run, cleanup: Cleanup, folder: Path, *, resume: bool) -> str:
-    """Check the preconditions before anything is created, and return the run's start time.
-
-    Raises:
-        AcceptanceError: The run cannot start. The message explains what to do.
-    """
-    started_at = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-    if resume:
-        started_at, run.results = report.read(folder, run.names)
-        has_nodes = _is_deployed(run, run.names.cluster_stack) and _are_nodes_running(run)
-        # Replacing the nodes requires a new state table, because the old one lists the old nodes.
-        can_reuse = _is_deployed(run, run.names.arbiter_stack) and (
-            has_nodes or run.stacks.find(run.names.cluster_stack) is None
-        )
-        if leftovers := cleanup.delete(standalone_only=can_reuse):
-            raise AcceptanceError(f"Cannot resume until these are deleted: {'; '.join(leftovers)}")
-        if can_reuse and has_nodes:
-            _restore_tags(run)
-            return started_at
-    elif existing := cleanup.find():
-        for resource in existing:
-            run.log(f"Found existing {resource.name}")
-        raise AcceptanceError(
-            "Another run with this name is in progress or has left resources. "
-            "Use --resume, --clean-up or another --name."
-        )
-    run.results["quotas"] = capacity.check_quotas(run.account)
-    capacity.find_zones(run.account)
-    return started_at
-
-
-def _is_deployed(run: Run, stack: str) -> bool:
-    """Return True if a stack is usable and is not the fallback network, which has no outputs."""
-    return run.stacks.is_usable(stack) and bool(run.stacks.get_outputs(stack))
-
-
-def _are_nodes_running(run: Run) -> bool:
-    ids = list(run.get_instances().values())
-    filters = build_filters({"instance-id": ids, "instance-state-name": ["running"]})
-    reservations = run.client("ec2").describe_instances(Filters=filters)["Reservations"]
-    return sum(len(reservation["Instances"]) for reservation in reservations) == len(ids)
-
-
-def _restore_tags(run: Run) -> None:
-    """Restore the original cluster tags, which an interrupted policy step may have removed.
-
-    If the interfaces need a tag that CloudFormation did not add, the `doctor` step adds it.
-    """
-    if run.has_measured("tags"):
-        instances = list(run.get_instances().values())
-        were_tagged = run.results["tags"].values["tagged_interface_count"]
-        run.tag([*instances, *(map(run.get_interface, instances) if were_tagged else ())])
-
-
-def _write_report(run: Run, folder: Path, started_at: str, leftovers: list[str]) -> Sequence[Path]:
-    """Write the report and return its paths. On failure, log the error and return no paths."""
-    placeholders = {
-        run.account.web_client.get_public_ip(): "YOUR-ADDRESS",
-        str(Path.home()): "~",
-        run.names.account: "ACCOUNT",
-    }
-    try:
-        content = report.build(run.names, started_at, run.results, leftovers)
-        return report.write(folder, report.redact(content, placeholders))
-    except Exception as error:  # noqa: BLE001 - the exit status must still indicate any leftovers
-        run.log(f"Failed to write the report (see the results above): {describe_error(error)}")
-        return ()

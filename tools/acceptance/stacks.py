@@ -3,146 +3,110 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
+from pathlib import Path
 from typing import Any
 
 from botocore.exceptions import ClientError
 
-from tools.acceptance.errors import AcceptanceError
+from tools.acceptance.errors import AcceptanceError, CheckFailedError
 from tools.acceptance.timing import Timing
 
-STACK_TAG = "eip-arbiter-acceptance"
-"""Marks the stacks and the bucket of a run. The value is the run's name."""
-_DELETE_ATTEMPTS = 2
-"""The first attempt can fail if a node that is still running uses a resource, such as its IP."""
-_SUCCEEDED = {"CREATE_COMPLETE", "UPDATE_COMPLETE"}
-_CAPABILITIES = ["CAPABILITY_IAM", "CAPABILITY_AUTO_EXPAND"]
+RUN_TAG = "eip-arbiter-acceptance"
+"""Marks the stacks of a run, and CloudFormation copies it to their resources. The value is the
+run's name."""
+NOT_TAGGED = "not deleted, because it lacks this run's tag"
 
 
 class Stacks:
-    """Manages the stacks of one run. It deletes only stacks that are tagged with `run_name`."""
+    """Manages the stacks of one run.
 
-    def __init__(
-        self, cloudformation: Any, run_name: str, timing: Timing, log: Callable[[str], None]
-    ) -> None:
-        self._cloudformation, self._timing, self._log = cloudformation, timing, log
-        self._tag = {"Key": STACK_TAG, "Value": run_name}
+    Attributes:
+        tag: The run's tag, in the format of the AWS APIs.
+    """
 
-    def find(self, name: str) -> Mapping[str, Any] | None:
-        """Return the description of a stack, or None if the stack does not exist."""
+    def __init__(self, cloudformation: Any, run_name: str, timing: Timing) -> None:
+        self._cloudformation, self._timing = cloudformation, timing
+        self.tag = {"Key": RUN_TAG, "Value": run_name}
+
+    def find(self, name: str) -> Mapping[str, Any]:
+        """Return the description of a stack, which is empty if the stack does not exist."""
         try:
-            stacks = self._cloudformation.describe_stacks(StackName=name)["Stacks"]
+            (stack,) = self._cloudformation.describe_stacks(StackName=name)["Stacks"]
         except ClientError as error:
+            # CloudFormation has no specific error code for a missing stack.
             if "does not exist" in error.response["Error"]["Message"]:
-                return None
+                return {}
             raise
-        return stacks[0] if stacks else None
-
-    def create(self, name: str, template: Mapping[str, str], parameters: Mapping[str, str]) -> None:
-        """Create a stack and wait for it. `template` contains `TemplateBody` or `TemplateURL`.
-
-        Raises:
-            AcceptanceError: The creation failed. The message includes CloudFormation's reasons.
-        """
-        self._log(f"Creating stack {name}")
-        self._cloudformation.create_stack(
-            StackName=name,
-            **template,
-            Parameters=[{"ParameterKey": k, "ParameterValue": v} for k, v in parameters.items()],
-            Capabilities=_CAPABILITIES,
-            Tags=[self._tag],
-            OnFailure="DO_NOTHING",
-        )
-        self._wait_until_deployed(name)
-
-    def set_parameter(self, name: str, key: str, value: str) -> None:
-        """Update one parameter of a stack and wait, unless the parameter already has the value."""
-        stack = self.find(name) or {"Parameters": []}
-        current = {p["ParameterKey"]: p["ParameterValue"] for p in stack["Parameters"]}
-        if current.pop(key, None) == value:
-            return
-        self._log(f"Updating stack {name} with {key}={value}")
-        unchanged = [{"ParameterKey": other, "UsePreviousValue": True} for other in current]
-        self._cloudformation.update_stack(
-            StackName=name,
-            UsePreviousTemplate=True,
-            Parameters=[*unchanged, {"ParameterKey": key, "ParameterValue": value}],
-            Capabilities=_CAPABILITIES,
-        )
-        self._wait_until_deployed(name)
-
-    def is_usable(self, name: str) -> bool:
-        """Wait for any operation to finish, and return True if this run's stack is deployed."""
-        self._timing.poll(
-            lambda: not self._get_status(name).endswith("_IN_PROGRESS"), self._timing.stack_timeout
-        )
-        is_deployed = self._get_status(name) in {*_SUCCEEDED, "UPDATE_ROLLBACK_COMPLETE"}
-        return is_deployed and self._tag in (self.find(name) or {}).get("Tags", [])
+        return {} if stack["StackStatus"] == "DELETE_COMPLETE" else dict(stack)
 
     def get_outputs(self, name: str) -> dict[str, str]:
-        """Return the outputs of a stack. A stack that does not exist has none."""
-        outputs = (self.find(name) or {}).get("Outputs", [])
+        """Return the outputs of a stack. A stack that was not created successfully has none."""
+        outputs = self.find(name).get("Outputs", [])
         return {output["OutputKey"]: output["OutputValue"] for output in outputs}
 
-    def get_resources(self, name: str) -> dict[str, str]:
-        """Return the physical IDs of a stack's resources by logical ID."""
-        resources = self._cloudformation.describe_stack_resources(StackName=name)["StackResources"]
-        return {r["LogicalResourceId"]: r.get("PhysicalResourceId", "") for r in resources}
+    def get_physical_id(self, name: str, logical_id: str) -> str:
+        """Return the ID of one of a stack's resources."""
+        response = self._cloudformation.describe_stack_resource(
+            StackName=name, LogicalResourceId=logical_id
+        )
+        return str(response["StackResourceDetail"]["PhysicalResourceId"])
+
+    def has_run_tag(self, name: str) -> bool:
+        """Return True if a run with this name created the stack."""
+        stack = self.find(name)
+        if stack.get("StackStatus") != "REVIEW_IN_PROGRESS":
+            return self.tag in stack.get("Tags", [])
+        # `sam deploy` has not executed its change set, so only the change set has the tag.
+        summaries = self._cloudformation.list_change_sets(StackName=name)["Summaries"]
+        change_sets = [
+            self._cloudformation.describe_change_set(ChangeSetName=summary["ChangeSetId"])
+            for summary in summaries
+        ]
+        return any(self.tag in change_set.get("Tags", []) for change_set in change_sets)
+
+    def create(self, name: str, template: Path, parameters: Mapping[str, str]) -> None:
+        """Create a stack and wait. Raise `CheckFailedError` with the reasons if that fails."""
+        self._cloudformation.create_stack(
+            StackName=name,
+            TemplateBody=template.read_text(),
+            Parameters=[{"ParameterKey": k, "ParameterValue": v} for k, v in parameters.items()],
+            Capabilities=["CAPABILITY_IAM"],
+            Tags=[self.tag],
+            OnFailure="DO_NOTHING",
+        )
+        if (status := self._wait(name)) != "CREATE_COMPLETE":
+            raise CheckFailedError(f"Stack {name} is {status}: {self.describe_failures(name)}")
 
     def delete(self, name: str) -> None:
-        """Delete a stack, if it exists, and wait.
+        """Delete a stack and wait.
 
         Raises:
             AcceptanceError: The stack does not belong to this run, or the deletion failed.
         """
-        stack = self.find(name)
-        if stack is None:
-            return
-        if self._tag not in stack.get("Tags", []):
-            raise AcceptanceError(f"Stack {name} was not deleted because it lacks this run's tag")
-        timeout = self._timing.stack_timeout
-        # CloudFormation can delete a stack during its creation, but not during an update.
-        self._timing.wait_for(lambda: not self._is_updating(name), f"{name} to update", timeout)
-        self._log(f"Waiting for CloudFormation to delete stack {name}")
-        for _ in range(_DELETE_ATTEMPTS):
-            self._cloudformation.delete_stack(StackName=name)
-            # For a moment, the status may still be that of the previous attempt.
-            time.sleep(self._timing.fast_poll_interval)
-            outcome = self._timing.wait_for(
-                lambda: {"": "deleted", "DELETE_FAILED": "failed"}.get(self._get_status(name)),
-                f"stack {name} to be deleted",
-                timeout,
-            )
-            if outcome == "deleted":
-                return
-        raise AcceptanceError(f"Failed to delete stack {name}: {self._describe_failures(name)}")
+        if not self.has_run_tag(name):
+            raise AcceptanceError(NOT_TAGGED)
+        self._cloudformation.delete_stack(StackName=name)
+        time.sleep(self._timing.poll_seconds)  # For a moment, the old status is still returned.
+        if status := self._wait(name):
+            raise AcceptanceError(f"{status}: {self.describe_failures(name)}")
 
-    def _wait_until_deployed(self, name: str) -> None:
-        def get_final_status() -> str | None:
-            status = self._get_status(name)
-            return None if status.endswith("_IN_PROGRESS") else status
-
-        timeout = self._timing.stack_timeout
-        status = self._timing.wait_for(get_final_status, f"stack {name} to deploy", timeout)
-        if status not in _SUCCEEDED:
-            raise AcceptanceError(f"Stack {name} is {status}: {self._describe_failures(name)}")
-
-    def _is_updating(self, name: str) -> bool:
-        status = self._get_status(name)
-        return status.startswith("UPDATE_") and status.endswith("_IN_PROGRESS")
-
-    def _get_status(self, name: str) -> str:
-        """Return the status of a stack, or "" if the stack does not exist."""
-        stack = self.find(name)
-        if stack is None or stack["StackStatus"] == "DELETE_COMPLETE":
-            return ""
-        return str(stack["StackStatus"])
-
-    def _describe_failures(self, name: str) -> str:
+    def describe_failures(self, name: str) -> str:
+        """Return CloudFormation's reasons for the first failures in a stack."""
         events = self._cloudformation.describe_stack_events(StackName=name)["StackEvents"]
         failures = [
             f"{event['LogicalResourceId']}: {event.get('ResourceStatusReason', 'no reason given')}"
             for event in reversed(events)
             if event["ResourceStatus"].endswith("FAILED")
         ]
-        return "; ".join(failures[:3]) or "CloudFormation gave no reason"
+        return "; ".join(failures[:3]) or "no resource has failed"
+
+    def _wait(self, name: str) -> str:
+        """Wait for an operation to end. Return the stack's status, or "" if it does not exist."""
+
+        def get_status() -> str:
+            return str(self.find(name).get("StackStatus", ""))
+
+        timeout_seconds = self._timing.deploy_seconds
+        self._timing.poll(lambda: not get_status().endswith("_IN_PROGRESS"), timeout_seconds)
+        return get_status()

@@ -12,6 +12,8 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 
+from tools.acceptance.errors import AcceptanceError
+
 INTERVAL_SECONDS = 0.1
 TIMEOUT_SECONDS = 1.0
 _NODE_NAME = re.compile(r"\bn[12]\b")
@@ -19,30 +21,29 @@ _NODE_NAME = re.compile(r"\bn[12]\b")
 
 @dataclass(frozen=True, slots=True)
 class Response:
-    """A successful request: the Unix time of the response, and the node that sent it."""
+    """The response to a successful request.
+
+    Attributes:
+        at: When the response arrived, as a `time.monotonic()` value.
+        node: The name of the node that sent it.
+    """
 
     at: float
     node: str
 
 
+def find_public_ip() -> str:
+    """Return this machine's public IPv4 address, or raise `AcceptanceError`."""
+    body = _fetch(HTTPSConnection("checkip.amazonaws.com", timeout=10))
+    try:
+        return str(ipaddress.IPv4Address(body.strip()))
+    except ValueError:
+        message = "Cannot look up this machine's public IPv4 address. Pass --client-address."
+        raise AcceptanceError(message) from None
+
+
 class WebClient:
-    """An HTTP client that bypasses proxies, because a proxy could hide the downtime.
-
-    Args:
-        public_ip: This machine's public IPv4 address. By default, it is looked up on first use.
-    """
-
-    def __init__(self, public_ip: str = "") -> None:
-        self._public_ip, self._needs_lookup = public_ip, not public_ip
-
-    def get_public_ip(self) -> str:
-        """Return this machine's public IPv4 address, or "" if the lookup failed."""
-        if self._needs_lookup:
-            self._needs_lookup = False
-            body = _fetch(HTTPSConnection("checkip.amazonaws.com", timeout=10))
-            with contextlib.suppress(ValueError):
-                self._public_ip = str(ipaddress.IPv4Address(body.strip()))
-        return self._public_ip
+    """An HTTP client that bypasses proxies, because a proxy could hide the downtime."""
 
     def fetch_node_name(self, address: str, port: int = 80) -> str | None:
         """Request the page over a new connection, and return the node that served it, if any."""
@@ -59,7 +60,7 @@ class WebClient:
 
         def request_page() -> None:
             if node := self.fetch_node_name(address):
-                responses.append(Response(time.time(), node))
+                responses.append(Response(time.monotonic(), node))
 
         with ThreadPoolExecutor(max_workers=int(3 * TIMEOUT_SECONDS / INTERVAL_SECONDS)) as pool:
 

@@ -1,4 +1,4 @@
-"""The acceptance test's build, deployment and cleanup, with the real SAM CLI and MiniStack."""
+"""The acceptance test's deployment and cleanup, with the real SAM CLI and MiniStack."""
 
 from __future__ import annotations
 
@@ -8,16 +8,14 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.deploy.emulator import REGION, Emulator, remove_unsupported_alarms, start_ministack
-from tools.acceptance.cleanup import Cleanup
-from tools.acceptance.errors import AcceptanceError
-from tools.acceptance.packaging import SamBuilder, create_bucket, prepare_template
-from tools.acceptance.run import Account, Names, Run
+from tools.acceptance.cleanup import delete_resources, find_resources
+from tools.acceptance.deployment import deploy_arbiter
+from tools.acceptance.run import Run
+from tools.acceptance.sam import Sam
 from tools.acceptance.timing import Timing
+from tools.source_tree import copy_project
 
 pytestmark = pytest.mark.nightly
-
-NAMES = Names("eip-acceptance", "000000000000", REGION)
-TIMING = Timing(poll_interval=0.5, stack_timeout=100)
 
 
 @pytest.fixture
@@ -27,30 +25,31 @@ def aws(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Emulator]:
             "AWS_ENDPOINT_URL": server.url,
             "AWS_ACCESS_KEY_ID": "test",
             "AWS_SECRET_ACCESS_KEY": "test",
-            "AWS_DEFAULT_REGION": REGION,
             "HOME": str(server.home),
             "NO_PROXY": "127.0.0.1",
+            "SAM_CLI_POLL_DELAY": "1",
         }
         for name, value in settings.items():
             monkeypatch.setenv(name, value)
+        monkeypatch.delenv("AWS_PROFILE", raising=False)
         yield server
 
 
-@pytest.mark.timeout(300)
-def test_template_packaged_by_sam_is_deployed_and_cleaned_up(aws: Emulator, tmp_path: Path) -> None:
-    account = Account(aws.client, NAMES)
-    run = Run(account, TIMING, lambda _: None)
-    s3 = aws.client("s3")
-    create_bucket(s3, NAMES)
-    template = SamBuilder(REGION).build_template(NAMES.bucket, tmp_path)
-    assert f"s3://{NAMES.bucket}/" in template.read_text(), "the code is in the run's own bucket"
-    remove_unsupported_alarms(template)
-    run.stacks.create(NAMES.arbiter_stack, prepare_template(s3, NAMES.bucket, template), {})
-    assert run.stacks.get_outputs(NAMES.arbiter_stack)["BusName"] == NAMES.arbiter_stack
-    with pytest.raises(AcceptanceError, match="unknown cluster 'acceptance'"):
-        run.call_api("status")  # This error proves that the packaged function runs.
-    cleanup = Cleanup(account, TIMING, lambda _: None)
-    assert cleanup.delete() == []
-    assert cleanup.find() == []
-    assert run.stacks.find(NAMES.arbiter_stack) is None
+@pytest.mark.timeout(600)
+def test_arbiter_is_deployed_with_sam_and_cleaned_up(aws: Emulator, tmp_path: Path) -> None:
+    project = copy_project(tmp_path / "project")
+    remove_unsupported_alarms(project / "template.yaml")
+    with (project / "samconfig.toml").open("a") as config:
+        config.write('profile = "another-account"\n')  # As `sam deploy --guided` would save it.
+    sam, timing = Sam(REGION, project=project), Timing(poll_seconds=0.5)
+    run = Run("eip-acceptance", "000000000000", REGION, aws.client, sam, timing=timing)
+
+    deploy_arbiter(run)
+
+    assert run.call_api("status")["reason_code"] == "unknown_cluster", "the function runs"
+    assert len(find_resources(run)) == 3, "the bucket's stack, the arbiter's stack and its table"
+    assert delete_resources(run, print) == []
+    stacks = aws.client("cloudformation").describe_stacks()["Stacks"]
+    assert {stack["StackStatus"] for stack in stacks} <= {"DELETE_COMPLETE"}
+    assert aws.client("s3").list_buckets()["Buckets"] == []
     assert aws.client("dynamodb").list_tables()["TableNames"] == []

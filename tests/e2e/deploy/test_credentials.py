@@ -64,12 +64,15 @@ def test_cli_asks_for_one_mfa_code_per_session(run: Run) -> None:
     ("profile", "expected"),
     [
         ("role-mfa", "Run: aws configure set duration_seconds 7200 --profile mfa"),
-        ("role-long-mfa", "no-report"),  # The next check stops the run.
+        ("role-long-mfa", "already exist: stack existing"),  # The next check stops the run.
     ],
 )
 def test_acceptance_requires_an_mfa_session_that_outlasts_the_cleanup(
-    run: Run, tmp_path: Path, profile: str, expected: str
+    run: Run, aws: Emulator, profile: str, expected: str
 ) -> None:
-    options = ["--yes", "--account", ACCOUNT, "--resume", "--report", str(tmp_path / "no-report")]
+    name = f"existing-{profile}"
+    template = (ROOT / "tools/acceptance/bucket.yaml").read_text()
+    aws.client("cloudformation").create_stack(StackName=name, TemplateBody=template)
+    options = ["--yes", "--account", ACCOUNT, "--name", name, "--client-address", "192.0.2.1"]
     output = run(profile, "tools.acceptance", *options)
     assert (output.count(PROMPT), expected in output) == (1, True), output

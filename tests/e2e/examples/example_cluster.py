@@ -22,7 +22,7 @@ from tools.lab.emulator.world import StackWorld
 
 TEMPLATE = ROOT / "examples/cluster/template.yaml"
 REQUIRED_PARAMETERS = {
-    "AgentPackageUrl": "https://packages.example/eip-agent_0.3.0_all.deb",
+    "AgentPackageUrl": "https://packages.example/eip-agent_0.5.0_all.deb",
     "AgentPackageSha256": "0" * 64,
     "AdminCidr": "192.0.2.0/24",
 }
@@ -43,7 +43,7 @@ class ExampleCluster:
         outputs = self.stack.outputs
         nodes = {"n1": outputs["FirstInstance"], "n2": outputs["SecondInstance"]}
         self.world = StackWorld(aws, folder / "metadata", "web", nodes)
-        self._resources = ("eip", "vip") if "OverlayIp" in parameters else ("eip",)
+        self._resources = ("nginx", "vip") if "OverlayIp" in parameters else ("nginx",)
         self._sequence_numbers = itertools.count(1)
 
     def ref(self, logical_id: str) -> str:

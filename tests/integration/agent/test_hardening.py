@@ -67,7 +67,7 @@ def test_scripts_and_docs_do_not_use_the_shared_temporary_directory() -> None:
         "examples/ansible",
         "examples/cluster",
         "node_agent",
-        "tools/acceptance/on_node",
+        "tools/acceptance",
         "docs",
     )
     result = subprocess.run(

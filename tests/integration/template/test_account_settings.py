@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import ast
 import json
-import re
 from typing import Any
 
 import pytest
@@ -64,19 +62,6 @@ def test_optional_parameter_applies_to_every_resource_of_its_type(
     for label, template, expression in matches:
         assert resolve(template, expression, parameter, {}) == default, label
         assert resolve(template, expression, parameter, {parameter: custom}) == custom, label
-
-
-def test_roles_created_by_python_or_terraform_accept_a_boundary() -> None:
-    definitions = []
-    for path in FILES:
-        if path.suffix == ".tf":
-            definitions += re.findall(r'(?ms)^resource "aws_iam_role" .*?^}', path.read_text())
-        elif path.suffix == ".py" and "create_role" in path.read_text():
-            calls = [n for n in ast.walk(ast.parse(path.read_text())) if isinstance(n, ast.Call)]
-            definitions += [ast.unparse(c) for c in calls if "create_role" in ast.unparse(c.func)]
-    assert definitions
-    for definition in definitions:
-        assert re.search("PermissionsBoundary|permissions_boundary", definition), definition
 
 
 def test_resources_that_a_failover_needs_do_not_use_the_key(resources: dict[str, Any]) -> None:

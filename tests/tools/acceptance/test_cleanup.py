@@ -1,167 +1,156 @@
-"""The cleanup deletes everything that a run created, however the run ended, and nothing else."""
+"""A run deletes everything that it created, however it ends, and touches nothing else."""
 
 from __future__ import annotations
 
 import os
 import signal
-import time
 from dataclasses import replace
+from pathlib import Path
+from typing import Any
 from unittest.mock import Mock
 
 import pytest
 
-from tests.tools.acceptance.emulated_account import (
-    MINIMAL_ARBITER,
-    TIMING,
-    EmulatedAccount,
-    FakeBuilder,
-)
-from tests.tools.acceptance.fake_services import Bucket
-from tools.acceptance import report
+from tests.tools.acceptance.emulated_account import CLIENT_IP, EmulatedAccount
+from tests.tools.acceptance.fake_cloudformation import FakeSam
 from tools.acceptance.__main__ import main
-from tools.acceptance.cleanup import Cleanup
-from tools.acceptance.errors import AcceptanceError
-from tools.acceptance.measurements import addresses, deployment
-from tools.acceptance.packaging import create_bucket
+from tools.acceptance.checks import CHECKS, Check
+from tools.acceptance.cleanup import delete_resources
+from tools.acceptance.errors import AcceptanceError, CheckFailedError
 from tools.acceptance.run import Run
-from tools.acceptance.runner import RunStopped, stop_on_signal
-from tools.acceptance.stacks import STACK_TAG
+from tools.acceptance.runner import ExitStatus, run_acceptance_test
+from tools.acceptance.stacks import RUN_TAG
 
 pytestmark = [pytest.mark.nightly, pytest.mark.timeout(300)]
 
-FAST = replace(TIMING, poll_interval=0.1)
-LEFTOVER_TABLE_MESSAGE = "LEFT IN THE ACCOUNT: state table"
+DEPLOY = CHECKS[0]
+RESOURCES = ["stack", "stack", "bucket", "table"]
+LATER = Check("later", "A later check", lambda _run: "")
+Capture = pytest.CaptureFixture[str]
 
 
 @pytest.fixture
-def cleanup(account: EmulatedAccount) -> Cleanup:
-    """Create the resources of a run that was killed, and return their cleanup."""
-    run = Run(account.access, FAST, print, build_template=lambda: MINIMAL_ARBITER)
-    deployment.deploy_arbiter(run)
-    account.s3.buckets[run.names.bucket].objects["agent.deb"] = b"package"
-    addresses.associate(run, addresses.create_interface(run))
-    return Cleanup(account.access, FAST, print)
+def run(account: EmulatedAccount) -> Run:
+    """Return a run whose arbiter consists only of the table."""
+    template = Path(__file__).with_name("minimal_arbiter.yaml")
+    sam = FakeSam(account.aws.region, cloudformation=account.cloudformation, template=template)
+    return replace(account.run, sam=sam)
 
 
-def test_run_cleans_up_after_a_signal(account: EmulatedAccount) -> None:
-    builder = FakeBuilder(MINIMAL_ARBITER, lambda: os.kill(os.getpid(), signal.SIGTERM))
-    assert account.run_test(builder) == 1
-    assert "Deleting stack eip-acceptance" in account.log
-    assert account.is_empty()
-    messages = account.read_results("message")
-    finished = [check_id for check_id in messages if messages[check_id] != "Stopped by SIGTERM"]
-    assert finished == ["quotas", "arbiter_stack"]
-    assert signal.getsignal(signal.SIGTERM) is signal.SIG_DFL
-
-
-def test_time_limit_interrupts_a_wait_and_the_run_cleans_up(account: EmulatedAccount) -> None:
-    builder = Mock(build_template=lambda *_: time.sleep(500))
-    assert account.run_test(builder, timing=replace(FAST, time_limit=2)) == 1
-    assert "Stopped by the time limit" in account.log
-    assert account.is_empty()
-
-
-def test_second_signal_does_not_abort_the_cleanup() -> None:
-    log: list[str] = []
-    with stop_on_signal(log.append, 60):
-        with pytest.raises(RunStopped, match="SIGINT"):
-            os.kill(os.getpid(), signal.SIGINT)
-        os.kill(os.getpid(), signal.SIGTERM)
-    assert log == ["Still cleaning up. Please wait, or use kill -9 and run again with --clean-up."]
-
-
-def test_leftovers_are_printed_even_if_the_report_cannot_be_written(
-    account: EmulatedAccount, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(report, "write", Mock(side_effect=OSError("No space left on device")))
-    account.aws.faults.set("error", operation="DeleteTable", code="InternalError")
-    builder = FakeBuilder(MINIMAL_ARBITER, Mock(side_effect=AcceptanceError))
-    assert account.run_test(builder, timing=FAST, steps=()) == 3
-    assert "No space left" in "\n".join(account.log).partition(LEFTOVER_TABLE_MESSAGE)[2]
-
-
-def test_leftovers_are_printed_even_if_the_program_crashes(account: EmulatedAccount) -> None:
-    account.aws.faults.set("error", operation="DeleteTable", code="InternalError")
-    with pytest.raises(SystemExit):
-        account.run_test(FakeBuilder(MINIMAL_ARBITER, Mock(side_effect=SystemExit)), timing=FAST)
-    assert LEFTOVER_TABLE_MESSAGE in "\n".join(account.log)
-
-
-def test_clean_up_option_lists_resources_and_deletes_them_only_with_yes(
-    account: EmulatedAccount, cleanup: Cleanup, capsys: pytest.CaptureFixture[str]
-) -> None:
-    names = [resource.name for resource in cleanup.find()]
-    assert len(names) == 7, "address, interface, two stacks, table, queue, bucket"
-    arguments = ["--clean-up", "--region", account.names.region]
-    assert main(arguments, account) == 0
-    output = capsys.readouterr().out
-    assert all(f"Would delete {name}" in output for name in names)
-    assert [resource.name for resource in cleanup.find()] == names
-    assert main([*arguments, "--yes", "--account", account.names.account], account) == 0
-    assert "No resources are left" in capsys.readouterr().out
-    assert account.is_empty()
-
-
-def test_aws_error_is_reported_and_other_resources_are_still_deleted(
-    account: EmulatedAccount, cleanup: Cleanup
-) -> None:
-    fault = account.aws.faults.set("error", operation="ReleaseAddress", code="InternalError")
-    (error,) = cleanup.delete()
-    assert "ReleaseAddress" in error
-    assert len(cleanup.find()) == 1
-    fault.clear()
-    assert cleanup.delete() == []
-    assert account.is_empty()
-
-
-def test_unexpected_errors_are_reported_and_other_resources_are_still_deleted(
-    account: EmulatedAccount, cleanup: Cleanup, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(account.client("iam"), "get_role", Mock(return_value={}))
-    monkeypatch.setattr(account.client("sqs"), "delete_queue", Mock(side_effect=TypeError("bug")))
-    expected = ["role: KeyError: 'Role'", "queue eip-acceptance-alerts: TypeError: bug"]
-    assert cleanup.delete() == expected
-    assert not account.s3.buckets
+def raise_in_check(error: BaseException) -> Check:
+    return Check("broken", "A broken check", Mock(side_effect=error), is_required=True)
 
 
 @pytest.mark.parametrize(
-    ("untagged", "kept"),
-    [("stack", ["stack", "state table"]), ("table", ["state table"]), ("role", ["role"])],
+    ("error", "status"), [(CheckFailedError("no"), "failed"), (KeyError("bug"), "error")]
 )
-def test_resource_without_the_runs_tag_is_kept_and_the_rest_is_deleted(
-    account: EmulatedAccount, cleanup: Cleanup, untagged: str, kept: list[str]
+def test_error_in_a_required_check_skips_the_rest_and_cleans_up(
+    account: EmulatedAccount, run: Run, capsys: Capture, error: Exception, status: str
 ) -> None:
-    if untagged == "stack":
-        account.stacks[account.names.arbiter_stack].tags = []
-    elif untagged == "role":
-        account.iam.handle_iam("CreateRole", {"RoleName": account.names.role, "Tags": []})
-    else:
-        dynamodb = account.client("dynamodb")
-        (name,) = dynamodb.list_tables()["TableNames"]
-        arn = dynamodb.describe_table(TableName=name)["Table"]["TableArn"]
-        dynamodb.untag_resource(ResourceArn=arn, TagKeys=[STACK_TAG])
-    assert sum("lacks this run's tag" in error for error in cleanup.delete()) == 1
-    assert [resource.name.rpartition(" ")[0] for resource in cleanup.find()] == kept
+    assert run_acceptance_test(run, [DEPLOY, raise_in_check(error), LATER]) == ExitStatus.NOT_PASSED
+    output = capsys.readouterr().out
+    for line in ("passed   arbiter_stack:", f"{status:<8} broken:", "skipped  later:"):
+        assert line in output
+    assert account.list_resources() == []
 
 
-def test_bucket_that_the_run_did_not_create_is_neither_used_nor_deleted(
-    account: EmulatedAccount,
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
+def test_signal_stops_the_run_and_more_signals_do_not_stop_the_cleanup(
+    account: EmulatedAccount, run: Run, capsys: Capture, number: signal.Signals
 ) -> None:
-    names = account.names
-    tag = {"Key": STACK_TAG, "Value": names.run}
-    for bucket in (Bucket(names.account, tags=[]), Bucket("999999999999", tags=[tag])):
-        bucket.objects["terraform.tfstate"] = b"state"
-        account.s3.buckets[names.bucket] = bucket
-        assert len(Cleanup(account.access, FAST, print).delete()) == 1
-        assert account.s3.buckets[names.bucket].objects == {"terraform.tfstate": b"state"}
-        with pytest.raises(AcceptanceError):
-            create_bucket(account.client("s3"), names)
+    def send_signal(*_args: Any, **_options: Any) -> Any:
+        os.kill(os.getpid(), number)
+
+    handler = signal.getsignal(number)
+    account.client("s3").meta.events.register("provide-client-params", send_signal)
+    checks = [DEPLOY, Check("signal", "", send_signal), LATER]
+    assert run_acceptance_test(run, checks) == ExitStatus.NOT_PASSED
+    output = capsys.readouterr().out
+    assert "Still cleaning up" in output
+    assert "skipped  later:" in output
+    assert account.list_resources() == []
+    assert signal.getsignal(number) is handler
 
 
-def test_only_one_address_is_allocated_even_if_ec2_lists_it_late() -> None:
-    ec2, address = Mock(), {"AllocationId": "eipalloc-0"}
-    ec2.allocate_address.return_value = address
-    ec2.describe_addresses.side_effect = [{"Addresses": []}, {"Addresses": [address]}]
-    run = Run(Mock(client=lambda _: ec2), FAST, print)
-    assert [addresses.ensure_test_address(run) for _ in range(3)] == ["eipalloc-0"] * 3
-    ec2.allocate_address.assert_called_once()
+def test_leftover_is_named_and_the_other_resources_are_still_deleted(
+    account: EmulatedAccount, run: Run, capsys: Capture
+) -> None:
+    account.client("s3").delete_object = Mock(side_effect=TypeError("bug"))
+    assert run_acceptance_test(run, [DEPLOY]) == ExitStatus.RESOURCES_REMAIN
+    output = capsys.readouterr().out
+    assert "LEFT IN THE ACCOUNT: stack eip-acceptance-bucket: TypeError: bug" in output
+    assert "RESOURCES REMAIN" in output
+    assert account.list_resources() == ["stack", "bucket"]
+
+
+def test_leftover_is_named_even_if_the_program_crashes(
+    account: EmulatedAccount, run: Run, capsys: Capture
+) -> None:
+    account.aws.faults.set("error", operation="DeleteTable", code="InternalError")
+    with pytest.raises(SystemExit):
+        run_acceptance_test(run, [DEPLOY, raise_in_check(SystemExit())])
+    assert "LEFT IN THE ACCOUNT: the state table" in capsys.readouterr().out
+    assert account.list_resources() == ["table"]
+
+
+def test_deletion_that_fails_once_is_repeated(account: EmulatedAccount, run: Run) -> None:
+    account.aws.faults.set("error", operation="DeleteTable", code="InternalError", times=1)
+    assert run_acceptance_test(run, [DEPLOY]) == ExitStatus.PASSED
+    assert account.list_resources() == []
+
+
+def test_run_does_not_start_or_delete_anything_if_its_names_are_taken(
+    account: EmulatedAccount, run: Run
+) -> None:
+    DEPLOY.function(run)
+    with pytest.raises(AcceptanceError, match="already exist: stack eip-acceptance,"):
+        run_acceptance_test(run)
+    assert account.list_resources() == RESOURCES
+
+
+def test_clean_up_option_lists_resources_and_deletes_them_only_with_yes(
+    account: EmulatedAccount, run: Run, capsys: Capture
+) -> None:
+    DEPLOY.function(run)
+    arguments = ["--clean-up", "--region", run.region]
+    assert main(arguments, account) == ExitStatus.PASSED
+    found = "stack eip-acceptance, stack eip-acceptance-bucket, table eip-acceptance-Table-"
+    assert found in capsys.readouterr().out
+    assert account.list_resources() == RESOURCES
+    assert main([*arguments, "--yes", "--account", run.account], account) == ExitStatus.PASSED
+    assert account.list_resources() == []
+
+
+@pytest.mark.parametrize(
+    ("stack", "kept"),
+    [("eip-acceptance", ["stack", "table"]), ("eip-acceptance-bucket", ["stack", "bucket"])],
+)
+def test_stack_of_another_owner_is_kept_with_its_data(
+    account: EmulatedAccount, run: Run, stack: str, kept: list[str]
+) -> None:
+    DEPLOY.function(run)
+    account.cloudformation.stacks[stack].tags = [{"Key": RUN_TAG, "Value": "another-run"}]
+    assert "lacks this run's tag" in delete_resources(run, print)[0]
+    assert account.list_resources() == kept
+    assert all(account.cloudformation.buckets.values()), "the bucket must not be emptied"
+
+
+def test_table_without_the_runs_tag_is_kept(account: EmulatedAccount, run: Run) -> None:
+    DEPLOY.function(run)
+    dynamodb = account.client("dynamodb")
+    (name,) = dynamodb.list_tables()["TableNames"]
+    arn = dynamodb.describe_table(TableName=name)["Table"]["TableArn"]
+    dynamodb.untag_resource(ResourceArn=arn, TagKeys=[RUN_TAG])
+    (leftover,) = delete_resources(run, print)
+    assert "lacks this run's tag" in leftover
+    assert dynamodb.describe_table(TableName=name)["Table"]["DeletionProtectionEnabled"]
+
+
+def test_report_contains_neither_the_account_id_nor_the_users_address_or_home(
+    run: Run, capsys: Capture
+) -> None:
+    error = AcceptanceError(f"arn:aws:iam::{run.account}:root {CLIENT_IP} {Path.home()}/project")
+    run_acceptance_test(run, [raise_in_check(error)])
+    output = capsys.readouterr().out
+    assert "arn:aws:iam::ACCOUNT:root CLIENT-ADDRESS ~/project" in output
+    assert run.account not in output

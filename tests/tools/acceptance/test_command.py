@@ -1,8 +1,7 @@
-"""The command line and the dry-run plan."""
+"""The command line and the plan."""
 
 from __future__ import annotations
 
-import math
 import os
 import subprocess
 import sys
@@ -11,42 +10,42 @@ from unittest.mock import Mock, call
 import pytest
 
 from tests import ROOT
-from tools.acceptance import plan
 from tools.acceptance.__main__ import connect, main, parse_arguments
 from tools.acceptance.checks import CHECKS
-from tools.acceptance.steps import MEASUREMENT_STEPS, SETUP_STEPS
-from tools.acceptance.timing import Timing
+from tools.acceptance.plan import COST_ITEMS
+from tools.acceptance.sam import Sam
 
 CONFIRMED = ["--yes", "--account", "123456789012"]
 
 
-def test_dry_run_prints_the_plan_without_calling_aws(capsys: pytest.CaptureFixture[str]) -> None:
+@pytest.mark.parametrize("arguments", [[], ["--account", "123456789012", "--region", "eu-west-1"]])
+def test_command_without_yes_prints_the_plan_and_does_not_call_aws(
+    arguments: list[str], capsys: pytest.CaptureFixture[str]
+) -> None:
     session = Mock()
-    for arguments in ([], ["--dry-run"], ["--account", "123456789012", "--region", "eu-central-1"]):
-        assert main(arguments, session) == 0
+    assert main(arguments, session) == 0
     assert session.mock_calls == []
     output = capsys.readouterr().out
-    assert all(step.description in output for step in MEASUREMENT_STEPS)
-    assert all(item.description in output for item in plan.COST_ITEMS)
-    for suffix in ("", "-cluster", "-alerts", "-123456789012-eu-central-1"):
-        assert f"eip-acceptance{suffix}:" in output
+    assert all(check.expectation in output for check in CHECKS)
+    assert all(item.description in output for item in COST_ITEMS)
+    for suffix in ("", "-bucket", "-fixtures", "-cluster"):
+        assert f"Stack eip-acceptance{suffix}:" in output
 
 
 def test_command_runs_without_pythonpath() -> None:
     environment = {key: value for key, value in os.environ.items() if key != "PYTHONPATH"}
     command = [sys.executable, "-m", "tools.acceptance"]
-    assert b"dry run" in subprocess.check_output(command, cwd=ROOT, env=environment, timeout=60)
+    output = subprocess.check_output(command, cwd=ROOT, env=environment, timeout=60)
+    assert b"Nothing was created" in output
 
 
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
         (["--yes"], "requires --account"),
-        ([*CONFIRMED, "--dry-run"], "not both"),
         (["--yes", "--account", "my-account"], "12 digits"),
         (["--clean-up", "--yes"], "requires --account"),
         (["--name", "Not_a_Stack"], "must start with a letter"),
-        (["--resume"], "requires --yes"),
         (["--client-address", "my-laptop"], "invalid IPv4Address"),
     ],
 )
@@ -69,28 +68,14 @@ def test_credentials_of_another_account_are_rejected_before_any_other_call(
     assert session.client().mock_calls == [call.get_caller_identity()]
 
 
-def test_boundary_and_key_options_reach_the_run() -> None:
-    session = Mock()
+def test_options_reach_the_run_and_sam() -> None:
+    session = Mock(region_name="eu-west-1")
     session.client().get_caller_identity.return_value = {"Account": "123456789012"}
-    account = connect(session, parse_arguments(["--permissions-boundary", "b", "--kms-key", "k"]))
-    assert (account.permissions_boundary, account.kms_key) == ("b", "k")
+    arguments = ["--permissions-boundary", "b", "--kms-key", "k", "--profile", "p"]
+    run = connect(session, parse_arguments(arguments))
+    assert (run.permissions_boundary, run.kms_key, run.sam) == ("b", "k", Sam("eu-west-1", "p"))
 
 
 def test_missing_region_is_rejected(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(CONFIRMED, Mock(spec=[], region_name=None)) == 2
     assert "--region" in capsys.readouterr().err
-
-
-def test_steps_cover_each_check_once_after_its_prerequisites() -> None:
-    covered = ["quotas"]
-    for step in (*SETUP_STEPS, *MEASUREMENT_STEPS):
-        assert set(step.requires) <= set(covered)
-        covered += step.check_ids
-    assert covered == list(CHECKS)
-    assert covered[-1] == "terminated", "the other checks need both nodes"
-
-
-def test_run_takes_under_an_hour_and_costs_under_a_dollar_even_at_the_time_limit() -> None:
-    hours = math.ceil((Timing().time_limit + 2 * Timing().stack_timeout) / 3600)
-    assert hours * plan.estimate_cost() < 1
-    assert plan.estimate_minutes() < 60

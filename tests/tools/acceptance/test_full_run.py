@@ -1,92 +1,92 @@
-"""One complete run against the AWS emulator: both stacks, every step, and the cleanup."""
+"""Complete runs on the AWS emulator, with the real templates, functions and agents."""
 
 from __future__ import annotations
 
 import itertools
-import json
+import re
 from dataclasses import replace
 
 import pytest
 
-from tests.tools.acceptance.emulated_account import LAYOUT, UNSUPPORTED, EmulatedAccount
-from tests.tools.acceptance.fake_services import CLIENT_IP
-from tests.tools.acceptance.stubs import Json
-from tools.acceptance.checks import CHECKS
-from tools.acceptance.on_node.commands import POWER_LOSS
-from tools.acceptance.run import OVERLAY_IP
+from tests.tools.acceptance.emulated_account import LAYOUT, TIMING, EmulatedAccount
+from tools.acceptance.checks import CHECKS, Check
+from tools.acceptance.run import OVERLAY_IP, Run
+from tools.acceptance.runner import ExitStatus, run_acceptance_test
 
-pytestmark = pytest.mark.nightly
+pytestmark = [pytest.mark.nightly, pytest.mark.timeout(600)]
 
 BOUNDARY = "arn:aws:iam::123456789012:policy/boundary"
 KEY = "arn:aws:kms:eu-central-1:123456789012:key/1234abcd"
 
 
-@pytest.mark.timeout(600)
-def test_full_run_with_boundary_and_key_passes_and_cleans_up(account: EmulatedAccount) -> None:
-    account.iam.required_boundary = BOUNDARY
-    account.access = replace(account.access, permissions_boundary=BOUNDARY, kms_key=KEY)
-
-    exit_status = account.run_test()
-
-    expected = dict.fromkeys(CHECKS, "passed") | dict.fromkeys(UNSUPPORTED, "unsupported")
-    assert account.read_results("status") == expected, "\n".join(account.log)
-    assert exit_status == 0
-    assert account.is_empty()
-    assert_topic_and_logs_used_the_key(account)
-    assert_times_match_the_emulator(account.read_results("values"))
-    assert_three_failovers_happened(account)
-    assert_report_is_complete_and_anonymous(account)
+def parse_statuses(output: str) -> dict[str, str]:
+    """Return the status of each check in a report, by check ID."""
+    return {name: status for status, name in re.findall(r"(?m)^([a-z]+) +(\w+): ", output)}
 
 
-def assert_topic_and_logs_used_the_key(account: EmulatedAccount) -> None:
-    # The emulator does not delete these resources with their stack.
-    arn = account.aws.outputs["AlertTopicArn"]
-    topic = account.client("sns").get_topic_attributes(TopicArn=arn)["Attributes"]
-    groups = account.client("logs").describe_log_groups()["logGroups"]
-    assert {group.get("kmsKeyId") for group in groups} == {topic["KmsMasterKeyId"]} == {KEY}
+def select_checks(*ids: str) -> list[Check]:
+    return [check for check in CHECKS if check.is_required or check.id in ids]
 
 
-def assert_times_match_the_emulator(values: Json) -> None:
-    delay = LAYOUT.mapping_seconds
-    outages = {"associate": delay, "disassociate": LAYOUT.new_address_seconds}
-    assert values["ipv4_outage"] == pytest.approx(outages, abs=1.5)
-    assert values["ipv4_outage"]["associate"] > 0
-    lags = dict.fromkeys(outages, LAYOUT.metadata_lag_seconds)
-    assert values["metadata_lag"] == pytest.approx(lags, abs=1.5)
-    assert values["address_traffic"]["min"] == pytest.approx(delay, abs=1.5)
-    assert values["failover_client"]["downtime"] >= delay - 0.2
-    assert values["switchover_client"]["downtime"] >= delay - 0.2
-    assert values["power_loss_client"]["downtime"] > 3
-    assert values["power_loss_client"]["recovery"] > values["power_loss"]["grant"] + delay
-    assert 3 < values["power_loss"]["grant"] < values["power_loss"]["service_start"]
+def test_full_run_passes_every_check_and_cleans_up(
+    account: EmulatedAccount, capsys: pytest.CaptureFixture[str]
+) -> None:
+    account.run.permissions_boundary, account.run.kms_key = BOUNDARY, KEY
+    records = {}
+
+    def remember_stacks(_run: Run) -> str:
+        records.update(account.cloudformation.stacks)
+        return ""
+
+    status = run_acceptance_test(account.run, [*CHECKS, Check("last", "", remember_stacks)])
+
+    output = capsys.readouterr().out
+    expected = dict.fromkeys([*(check.id for check in CHECKS), "last"], "passed")
+    assert (parse_statuses(output), status) == (expected, ExitStatus.PASSED), output
+    assert account.list_resources() == []
+    arbiter, cluster = records["eip-acceptance"], records["eip-acceptance-cluster"]
+    assert arbiter.parameters["KmsKeyArn"] == KEY
+    assert {each.parameters["PermissionsBoundaryArn"] for each in (arbiter, cluster)} == {BOUNDARY}
+
+    switchover, power_loss = map(float, re.findall(r"downtime was ([0-9.]+) s", output))
+    assert switchover >= LAYOUT.mapping_seconds
+    assert power_loss >= LAYOUT.mapping_seconds + 2, "Corosync needs 2 s to drop a node"
+    moves = [move for move in account.aws.journal.moves() if move.to_instance]
+    targets = [key for key, _ in itertools.groupby(move.to_instance for move in moves)]
+    first, second = targets[:2]
+    # The first start, the standby node's own call, its repair, the switchover and the power loss.
+    assert targets == [first, second, first, second, first]
+    assert next(move for move in moves if move.to_instance == second).principal in {"n1", "n2"}
+    reroutes = [r for r in account.aws.journal.reroutes() if r.destination == f"{OVERLAY_IP}/32"]
+    assert len({(each.table_id, each.to_interface) for each in reroutes}) >= 3 * 2
 
 
-def assert_three_failovers_happened(account: EmulatedAccount) -> None:
-    journal = account.aws.journal
-    moves = [m for m in journal.moves() if m.principal == "Arbitration" and m.to_instance]
-    assert len(moves) >= 4, "the first start and three failovers"
-    assert account.ssm
-    scripts = account.ssm.scripts["n1"] + account.ssm.scripts["n2"]
-    assert scripts.count(POWER_LOSS) == 1
-    assert sum("crm_resource --move" in script for script in scripts) == 1
+def test_false_assumptions_about_permissions_are_reported_as_failed(
+    account: EmulatedAccount, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """IAM ignores the bus policy and the fallback's conditions, and Lambda hides the caller."""
+    account.enforces_bus_policy = False
+    account.aws.assumptions.url_identifies_instance = False
 
-    by_table: dict[str, list[str]] = {}
-    for change in journal.reroutes():
-        if change.destination == f"{OVERLAY_IP}/32":
-            by_table.setdefault(change.table_id, []).append(change.to_interface)
-    histories = [[key for key, _ in itertools.groupby(targets)] for targets in by_table.values()]
-    first, second = histories[0][:2]
-    assert histories == [[first, second, first, second]] * 3, "all three route tables followed"
+    def allow_any_association(run: Run) -> str:
+        # The agents need time to try the function URL, and their check then fails at its timeout.
+        run.timing = replace(TIMING, settle_seconds=25, wait_seconds=30)
+        statement = {"Effect": "Allow", "Action": "ec2:AssociateAddress", "Resource": "*"}
+        for arn, policies in account.aws.context.policies.items():
+            if "NodeRole" in arn:
+                policies.append({"PolicyDocument": {"Statement": [statement]}})
+        return ""
 
+    failing = ["agents", "report_from_peer", "report_from_administrator"]
+    failing += ["fallback_other_ip", "fallback_other_node"]
+    checks = select_checks("doctor", "own_report", *failing)
+    checks.insert(4, Check("widen", "", allow_any_association))
 
-def assert_report_is_complete_and_anonymous(account: EmulatedAccount) -> None:
-    markdown = (account.folder / "acceptance.md").read_text()
-    report = json.loads((account.folder / "acceptance.json").read_text())
-    for check in report["checks"]:
-        assert f"| `{check['id']}` |" in markdown
-        assert f"**{check['status']}**" in markdown
-    for setting in report["settings"]:
-        assert f"| `{setting['name']}` | {setting['default']} | {setting['value']} |" in markdown
-    assert markdown.endswith("## Resources left in the account\n\nNone.\n")
-    for private in (account.names.account, CLIENT_IP):
-        assert private not in markdown + json.dumps(report)
+    status = run_acceptance_test(account.run, checks)
+
+    output = capsys.readouterr().out
+    expected = {check.id: "failed" if check.id in failing else "passed" for check in checks}
+    assert (parse_statuses(output), status) == (expected, ExitStatus.NOT_PASSED), output
+    assert output.count("had the outcome 'allowed' instead of") == 4
+    assert "Problem: function_url: " in output
+    assert account.list_resources() == []

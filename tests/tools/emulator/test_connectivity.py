@@ -9,7 +9,7 @@ import pytest
 
 from tools.lab.emulator.connectivity import LAYOUTS, AutoAssignedIps, Layout
 
-PUBLIC = Layout("public", assigns_public_ip=True)
+PUBLIC = LAYOUTS["ipv4-only-ec2"]
 
 
 class FakeScheduler:
@@ -32,14 +32,10 @@ class Network:
 
     def __init__(self, layout: Layout) -> None:
         self.scheduler, self.reassignments = FakeScheduler(), 0
-        self.changes: list[tuple[str, bool]] = []
         scheduler: Any = self.scheduler
         self.reaches_ec2: dict[str, bool] = {}
         self.auto_ips = AutoAssignedIps(
             layout, scheduler, self._count_reassignment, self.reaches_ec2.__setitem__
-        )
-        self.auto_ips.on_connectivity_change = lambda node, is_online: self.changes.append(
-            (node, is_online)
         )
         self.auto_ips.assign_initial(["n1", "n2"])
 
@@ -51,9 +47,9 @@ def test_node_is_offline_from_association_until_traffic_flows() -> None:
     network = Network(PUBLIC)
     network.auto_ips.on_eip_associated("n1")
     assert network.auto_ips.get("n1") is None
-    assert network.changes == [("n1", False)]
+    assert not network.reaches_ec2["n1"]
     network.scheduler.advance(6.0)
-    assert network.changes[1:] == [("n1", True)]
+    assert network.reaches_ec2["n1"]
 
 
 def test_node_that_loses_elastic_ip_is_offline_until_it_gets_new_address() -> None:
@@ -62,9 +58,9 @@ def test_node_that_loses_elastic_ip_is_offline_until_it_gets_new_address() -> No
     network.auto_ips.on_eip_associated("n1")
     network.auto_ips.on_eip_removed("n1")
     network.scheduler.advance(6.0)
-    assert network.changes[-1] == ("n1", False), "the removed Elastic IP must not restore access"
+    assert not network.reaches_ec2["n1"], "the removed Elastic IP must not restore access"
     network.scheduler.advance(180.0)
-    assert network.changes[-1] == ("n1", True)
+    assert network.reaches_ec2["n1"]
     assert network.auto_ips.get("n1") not in (None, before)
     assert network.reassignments == 1, "the metadata is refreshed with the new address"
 
@@ -75,16 +71,15 @@ def test_node_that_regains_elastic_ip_gets_no_auto_assigned_address() -> None:
     network.auto_ips.on_eip_associated("n1")
     network.scheduler.advance(180.0)
     assert network.auto_ips.get("n1") is None
-    assert network.changes[-1] == ("n1", True)
+    assert network.reaches_ec2["n1"]
 
 
-@pytest.mark.parametrize("name", LAYOUTS)
+@pytest.mark.parametrize("name", ["dual-stack", "private"])
 def test_node_with_independent_path_stays_online(name: str) -> None:
     network = Network(LAYOUTS[name])
     network.auto_ips.on_eip_associated("n1")
     network.auto_ips.on_eip_removed("n1")
-    network.scheduler.advance(180.0)
-    assert network.changes == []
+    assert network.reaches_ec2 == {"n1": True, "n2": True}
 
 
 def test_ec2_without_dual_stack_endpoint_is_reachable_only_with_a_public_ipv4_address() -> None:

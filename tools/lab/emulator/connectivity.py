@@ -32,11 +32,12 @@ METADATA_LAG_SECONDS, DESCRIBE_LAG_SECONDS = 4.0, 2.0
 class Layout:
     """The network layout that determines how a cluster's nodes reach AWS.
 
+    In every layout, the nodes reach the arbiter by a path that Elastic IP moves do not affect, such
+    as IPv6 or VPC endpoints.
+
     Attributes:
         name: The key in `LAYOUTS`.
         assigns_public_ip: EC2 auto-assigns a public IPv4 address to each node.
-        independent: Each node has a path to AWS that Elastic IP moves do not affect, such
-            as IPv6 or VPC endpoints.
         ec2_path: How the nodes reach the EC2 API, which only the fallback and stock agents need:
             like the other services, only via their public IPv4 address, or not at all.
         mapping_seconds: The time from an association until traffic flows via the Elastic IP.
@@ -47,7 +48,6 @@ class Layout:
 
     name: str
     assigns_public_ip: bool = False
-    independent: bool = False
     ec2_path: Literal["shared", "public-ipv4", "none"] = "shared"
     mapping_seconds: float = MAPPING_SECONDS
     new_address_seconds: float = NEW_ADDRESS_SECONDS
@@ -59,16 +59,16 @@ LAYOUTS = {
     layout.name: layout
     for layout in (
         # Auto-assigned IPv4 addresses plus IPv6, as in examples/cluster.
-        Layout("dual-stack", assigns_public_ip=True, independent=True),
+        Layout("dual-stack", assigns_public_ip=True),
         # The same in a region in which EC2 has no dual-stack endpoint.
-        Layout("ipv4-only-ec2", assigns_public_ip=True, independent=True, ec2_path="public-ipv4"),
+        Layout("ipv4-only-ec2", assigns_public_ip=True, ec2_path="public-ipv4"),
         # A NAT gateway, or VPC endpoints that include one for EC2.
-        Layout("private", independent=True),
-        Layout("private-without-ec2", independent=True, ec2_path="none"),
+        Layout("private"),
+        Layout("private-without-ec2", ec2_path="none"),
     )
 }
 
-NO_LAG = Layout("no-lag", independent=True, metadata_lag_seconds=0.0, describe_lag_seconds=0.0)
+NO_LAG = Layout("no-lag", metadata_lag_seconds=0.0, describe_lag_seconds=0.0)
 """An idealized layout for tests that do not depend on EC2's delays."""
 
 
@@ -95,8 +95,6 @@ class AutoAssignedIps:
         self._numbers = itertools.count(1)
         self._addresses: dict[str, str] = {}
         self._changes: dict[str, int] = {}
-        self.on_connectivity_change: Callable[[str, bool], None] = lambda _node, _is_online: None
-        """Called with a node's name and False when it goes offline, or True when it recovers."""
 
     def assign_initial(self, nodes: Iterable[str]) -> None:
         """Give each node the address that it gets at launch."""
@@ -146,8 +144,6 @@ class AutoAssignedIps:
             self._set_public_ipv4(node, is_working=True)
 
     def _set_public_ipv4(self, node: str, *, is_working: bool) -> None:
-        if self._layout.assigns_public_ip and not self._layout.independent:
-            self.on_connectivity_change(node, is_working)
         if self._layout.ec2_path == "public-ipv4":
             self._set_ec2_reachable(node, is_working)
 

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import dataclasses
 import threading
-import time
 from fnmatch import fnmatchcase
 from typing import Literal
 
@@ -58,7 +57,6 @@ class FaultSwitch:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._faults: list[Fault] = []
-        self._broken_at: dict[str, float] = {}
         self._missing_routes: dict[tuple[str, str], Fault] = {}
         self._default_describe_lag_seconds = 0.0
         self.describe_lag_seconds = 0.0
@@ -131,16 +129,6 @@ class FaultSwitch:
         with self._lock:
             active = (f for f in self._faults if not f.ended.is_set() and f.remaining != 0)
             return any(f.operation == "*" and fnmatchcase(service, f.service) for f in active)
-
-    def break_connections(self, principal: str) -> None:
-        """Stop responding on all connections that `principal` currently has open."""
-        with self._lock:
-            self._broken_at[principal] = time.monotonic()
-
-    def is_broken(self, principal: str, opened_at: float) -> bool:
-        """Return True if the caller's connections were broken after monotonic time `opened_at`."""
-        with self._lock:
-            return opened_at < self._broken_at.get(principal, 0.0)
 
     def set_reachable(self, principal: str, service: str, *, is_reachable: bool) -> None:
         """Set whether a caller has a route to a service. Without one, its calls hang.

@@ -26,6 +26,7 @@ RECORDED_ONLY = {
     "AWS::IAM::ManagedPolicy": _IAM,
     "AWS::IAM::InstanceProfile": _IAM,
     "AWS::SNS::TopicPolicy": _IAM,
+    "AWS::SQS::QueuePolicy": _IAM,
     "AWS::Events::EventBusPolicy": _IAM,
     "AWS::Lambda::LayerVersion": "the layer's directory is added to the functions' PYTHONPATH",
     "AWS::Logs::MetricFilter": "metric filters are not evaluated",

@@ -110,11 +110,6 @@ class _Handler(http.server.BaseHTTPRequestHandler):
     wbufsize = -1  # Buffer the output, so that a response is sent in one packet.
     server: Server
 
-    def setup(self) -> None:
-        """Record when the connection was opened."""
-        self.opened_at = time.monotonic()
-        super().setup()
-
     def log_message(self, *_args: object) -> None:
         """Suppress the access log, because the journal records every call."""
 
@@ -170,9 +165,6 @@ class _Handler(http.server.BaseHTTPRequestHandler):
             The reply, or None to reset the connection, and the outcome for the journal. An empty
             outcome means that it should be parsed from the reply.
         """
-        if self.server.faults.is_broken(request.principal, self.opened_at):
-            self._hang(threading.Event())
-            return None, "fault:dead connection"
         fault = self.server.faults.take(
             request.principal, request.service, request.operation, request.resource
         )

@@ -75,9 +75,6 @@ class SimulatedCluster:
         cut: Blocks a node's access to AWS in the given mode, or restores it if the mode is None.
         resources: The resource IDs. Several resources form a group.
         token_ms: Corosync's token timeout.
-
-    Attributes:
-        banned_nodes: The nodes from which an operator has banned the service. Callers change it.
     """
 
     def __init__(
@@ -89,7 +86,6 @@ class SimulatedCluster:
         resources: Sequence[str] = ("eip",),
         token_ms: int = 1000,
     ) -> None:
-        self.banned_nodes: set[str] = set()
         self._nodes = {name: SimulatedNode(folder / name) for name in ("n1", "n2")}
         self._configurations = dict.fromkeys(self._nodes, _Configuration())
         self._running: dict[str, _Member] = {}
@@ -292,8 +288,7 @@ class SimulatedCluster:
             (
                 member
                 for member in partition
-                if not member.is_leaving and member.name not in self.banned_nodes
-                if set(configuration.moves.values()) <= {member.name}
+                if not member.is_leaving and set(configuration.moves.values()) <= {member.name}
             ),
             key=lambda member: (
                 member.service_state == "stopped",

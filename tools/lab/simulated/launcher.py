@@ -82,7 +82,7 @@ class FakeClusterManager(PacemakerManager):
             file.write(json.dumps({"kind": type(change).__name__, **asdict(change)}) + "\n")
 
     def could_run(self, resource: str, node: str) -> bool:  # noqa: ARG002 - There is one group.
-        """Return True for any member. The model has no failures, and this ignores manual bans."""
+        """Return True for any member. The model has no failures and no manual bans."""
         return node in self._read_status()["members"]
 
     def find_unreachable(self, members: Mapping[str, int]) -> frozenset[str]:

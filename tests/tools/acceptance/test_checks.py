@@ -1,0 +1,105 @@
+"""The link between the checks and the documented assumptions, and how checks judge observations."""
+
+from __future__ import annotations
+
+import re
+from unittest.mock import Mock
+
+import pytest
+
+from tests import ROOT
+from tools.acceptance import deployment, monitoring, permissions
+from tools.acceptance.checks import CHECKS
+from tools.acceptance.errors import CheckFailedError
+from tools.acceptance.failovers import evaluate_responses
+from tools.acceptance.timing import Timing
+from tools.acceptance.web_client import Response
+
+PAGE = ROOT / "docs/internals/aws-assumptions.md"
+
+
+def read_assumptions() -> list[dict[str, str]]:
+    """Return the rows of all tables of assumptions, as cells by column name."""
+    assumptions = []
+    for table in re.findall(r"(?m)^\| Assumption .*\n(?:\|.*\n)+", PAGE.read_text()):
+        header, _rule, *rows = (line.strip("| ").split(" | ") for line in table.splitlines())
+        assumptions += [dict(zip(header, row, strict=True)) for row in rows]
+    return assumptions
+
+
+def test_each_unverified_assumption_has_a_check_or_a_reason_why_it_has_none() -> None:
+    unverified = [row for row in read_assumptions() if "unverified" in row["Source"].lower()]
+    assert unverified
+    for row in unverified:
+        assert row.get("Check") or row.get("Why it has no check"), row["Assumption"]
+
+
+def test_page_names_exactly_the_checks_that_exist() -> None:
+    cells = [row["Check"] for row in read_assumptions() if "Check" in row]
+    named = {name for cell in cells for name in cell.split(", ")}
+    assert named == {f"`{check.id}`" for check in CHECKS}
+
+
+def test_downtime_is_the_longest_gap_even_if_the_new_node_has_already_responded() -> None:
+    responses = [Response(0, "n1"), Response(9.5, "n2"), Response(1, "n1"), Response(3, "n2")]
+    assert evaluate_responses(responses, "n2", ended_at=10).endswith("was 6.5 s")
+
+
+@pytest.mark.parametrize(
+    ("responses", "message"),
+    [
+        ([Response(0, "n1")], "came from n1"),
+        ([Response(0, "n1"), Response(30, "n2"), Response(59, "n1")], "came from n1"),
+        ([Response(0, "n1"), Response(59, "n2")], "was 59.0 s, but the limit"),
+        ([Response(0, "n1"), Response(2, "n2")], "was 58.0 s, but the limit"),
+    ],
+    ids=["no-recovery", "moved-back", "slow", "down-at-the-end"],
+)
+def test_failover_fails_unless_the_client_recovers_in_time_and_for_good(
+    responses: list[Response], message: str
+) -> None:
+    with pytest.raises(CheckFailedError, match=message):
+        evaluate_responses(responses, "n2", ended_at=60)
+
+
+@pytest.mark.parametrize(
+    ("dry_run", "real_call", "message"),
+    [
+        ("UnauthorizedOperation", "timed out", "The call had the outcome 'timed out'"),
+        ("DryRunOperation", "UnauthorizedOperation", "The dry run had the outcome"),
+    ],
+)
+def test_denial_counts_only_with_the_right_error_code_and_a_matching_dry_run(
+    dry_run: str, real_call: str, message: str
+) -> None:
+    run = Mock(wait_for_active_and_standby=lambda: (Mock(), Mock()))
+    run.stacks.get_outputs.return_value = {"OtherAllocationId": "eipalloc-0"}
+    run.nodes.call_aws = lambda _node, _ec2, request: dry_run if "DryRun" in request else real_call
+    with pytest.raises(CheckFailedError, match=message):
+        permissions.check_fallback_other_ip(run)
+
+
+@pytest.mark.parametrize(
+    "outputs", [{"FunctionUrl": "none"}, {"FunctionUrl": "https://x", "RouteTablesRole": ""}]
+)
+def test_condition_with_the_wrong_value_fails_the_settings(outputs: dict[str, str]) -> None:
+    run = Mock()
+    run.stacks.get_outputs.return_value = outputs
+    with pytest.raises(CheckFailedError):
+        deployment.check_settings(run)
+
+
+@pytest.mark.parametrize(("outcome", "fallback"), [("problems", "ready"), ("ok", "none")])
+def test_doctor_fails_on_a_problem_or_without_a_fallback(outcome: str, fallback: str) -> None:
+    run = Mock(timing=Timing(poll_seconds=0, wait_seconds=0))
+    run.call_api.return_value = {"outcome": outcome, "fallback": {"state": fallback}, "message": ""}
+    with pytest.raises(CheckFailedError):
+        deployment.check_doctor(run)
+
+
+def test_empty_queue_fails_the_arbiters_events() -> None:
+    run = Mock(timing=Timing(poll_seconds=0, wait_seconds=0))
+    run.stacks.get_outputs.return_value = {"QueueUrl": "url"}
+    run.client().receive_message.return_value = {}
+    with pytest.raises(CheckFailedError):
+        monitoring.check_arbiter_events(run)

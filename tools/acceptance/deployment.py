@@ -1,0 +1,134 @@
+"""The checks that deploy the stacks, and that wait for a healthy cluster."""
+
+from __future__ import annotations
+
+import hashlib
+import subprocess
+import sys
+import tempfile
+import time
+from functools import partial
+from pathlib import Path
+
+from tools.acceptance.errors import CheckFailedError
+from tools.acceptance.run import CLUSTER, OVERLAY_IP, Run
+from tools.acceptance.sam import ROOT
+
+WAIT_FOR_BOOT = (
+    # The exit status 2 means that cloud-init has only warnings.
+    "cloud-init status --wait > /dev/null; "
+    "[ $? != 1 ] || { tail -n 15 /var/log/cloud-init-output.log; exit 1; }"
+)
+AGENT_STATUS = "eip-agent status"
+_FOLDER = Path(__file__).parent
+_PACKAGE_URL_SECONDS = 3600
+
+
+def deploy_arbiter(run: Run) -> str:
+    """Create the run's bucket, and deploy the arbiter."""
+    names = run.stack_names
+    run.stacks.create(names.bucket, _FOLDER / "bucket.yaml", {})
+    parameters = {
+        "EnableOverlayIps": "true",
+        "PermissionsBoundaryArn": run.permissions_boundary,
+        "KmsKeyArn": run.kms_key,
+    }
+    try:
+        run.sam.deploy(names.arbiter, _get_bucket(run), parameters)
+    except CheckFailedError as error:
+        if not run.stacks.find(names.arbiter):
+            raise
+        # The cleanup deletes the stack's events, so the report must preserve the reasons.
+        raise CheckFailedError(f"{error} ({run.stacks.describe_failures(names.arbiter)})") from None
+    return "deployed"
+
+
+def check_settings(run: Run) -> str:
+    """Check the two outputs that depend on conditions with FindInMap."""
+    outputs = run.stacks.get_outputs(run.stack_names.arbiter)
+    if outputs["FunctionUrl"] == "none":
+        raise CheckFailedError("The stack has no function URL, although the setting is true")
+    if "RouteTablesRole" in outputs:
+        raise CheckFailedError("The stack has a RouteTablesRole, although the setting is empty")
+    return "one condition is true and one is false, as expected"
+
+
+def deploy_cluster(run: Run) -> str:
+    """Deploy the fixtures, and the example cluster with an overlay IP and the fallback."""
+    names = run.stack_names
+    bus = run.stacks.get_outputs(names.arbiter)["BusName"]
+    run.stacks.create(names.fixtures, _FOLDER / "fixtures.yaml", {"BusName": bus})
+    package, s3 = _build_agent_package(), run.client("s3")
+    location = {"Bucket": _get_bucket(run), "Key": "eip-agent.deb"}
+    s3.put_object(**location, Body=package)
+    parameters = {
+        "ArbiterStack": names.arbiter,
+        "ClusterId": CLUSTER,
+        "AgentPackageUrl": s3.generate_presigned_url("get_object", location, _PACKAGE_URL_SECONDS),
+        "AgentPackageSha256": hashlib.sha256(package).hexdigest(),
+        "AdminCidr": f"{run.client_ip}/32",
+        "SystemsManager": "yes",
+        "OverlayIp": OVERLAY_IP,
+        "Fallback": "yes",
+        "PermissionsBoundaryArn": run.permissions_boundary,
+    }
+    run.stacks.create(names.cluster, ROOT / "examples/cluster/template.yaml", parameters)
+    return "deployed"
+
+
+def wait_for_boot(run: Run) -> str:
+    """Wait until both nodes have run their user data."""
+    timeout_seconds = run.timing.deploy_seconds
+    for node, instance in run.get_instances().items():
+        if not run.timing.poll(partial(run.nodes.is_online, instance), timeout_seconds):
+            raise CheckFailedError(f"{node} did not register with Systems Manager")
+        result = run.nodes.run(instance, WAIT_FOR_BOOT, timeout_seconds)
+        if not result.succeeded:
+            raise CheckFailedError(f"The user data failed on {node}: {result.output}")
+    return "both nodes have booted"
+
+
+def check_doctor(run: Run) -> str:
+    """Wait until the arbiter's `doctor` finds no problem, and the fallback is ready."""
+
+    def is_healthy() -> bool:
+        has_no_problem = run.call_api("doctor")["outcome"] == "ok"
+        return bool(has_no_problem and run.call_api("status")["fallback"]["state"] == "ready")
+
+    if run.timing.poll(is_healthy):
+        return "the cluster is ok, and the fallback is ready"
+    doctor = run.call_api("doctor")
+    details = [check["message"] for check in doctor.get("checks", []) if not check["ok"]]
+    raise CheckFailedError(" ".join([doctor["message"], *details]))
+
+
+def check_agents(run: Run) -> str:
+    """Check that neither agent has a problem, such as a transport that does not work."""
+    # Each agent alternates its heartbeats between EventBridge and the function URL.
+    time.sleep(run.timing.settle_seconds)
+    problems: list[str] = []
+
+    def has_no_problem() -> bool:
+        problems.clear()
+        for instance in run.get_instances().values():
+            result = run.nodes.run(instance, AGENT_STATUS)
+            if not result.succeeded:
+                problems.append(result.output)
+        return not problems
+
+    # An agent shows an error from before the cluster was ready until it repeats that call.
+    if not run.timing.poll(has_no_problem):
+        raise CheckFailedError("\n".join(problems))
+    return "neither agent has a problem"
+
+
+def _get_bucket(run: Run) -> str:
+    return run.stacks.get_outputs(run.stack_names.bucket)["BucketName"]
+
+
+def _build_agent_package() -> bytes:
+    with tempfile.TemporaryDirectory() as folder:
+        command = [sys.executable, str(ROOT / "node_agent/packaging/build.py"), folder]
+        subprocess.run([*command, "--only", "deb"], stdout=subprocess.DEVNULL, check=True)
+        (package,) = Path(folder).glob("*.deb")
+        return package.read_bytes()

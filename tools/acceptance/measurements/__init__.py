@@ -1,1 +1,0 @@
-"""The measurements, grouped by subject. `tools.acceptance.steps` defines their order."""
