@@ -77,9 +77,7 @@ class Session(boto3.Session):
             provider.cache = JSONFileCache()
 
     def client(self, *args: Any, **options: Any) -> Any:
-        """Return a client. If `options` contains other credentials, they are not checked."""
-        if "aws_access_key_id" in options:
-            return super().client(*args, **options)
+        """Return a client, after checking that there are credentials."""
         self._load_credentials()
         client = super().client(*args, **options)
         client.meta.events.register("provide-client-params", self._refresh_credentials)
