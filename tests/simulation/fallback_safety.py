@@ -87,7 +87,7 @@ class FallbackObserver:
         world, now = self._world, self._loop.now
         active = [node for node in world.nodes if node.host.is_active]
         for node in active:
-            self._record_eligibility(node)
+            self.record_eligibility(node)
         self._record_partitions(active)
         self._record_refusals(serving, active)
         self._placements = {
@@ -107,7 +107,8 @@ class FallbackObserver:
                 world.verdicts.evaluated.add(Check.CLONE_NEVER_MOVES_IP)
         self._check_takeover(seconds, None if serving else self._find_capable_node())
 
-    def _record_eligibility(self, node: Node) -> None:
+    def record_eligibility(self, node: Node) -> None:
+        """Record which resources Pacemaker is starting or running on a node now."""
         host = node.host
         if host.partition and not node.pacemaker.list_unclean(host.partition):
             for resource in self._world.plan.ips:
@@ -225,7 +226,7 @@ class FallbackObserver:
             self._require(Check.CLONE_NEVER_MOVES_IP, False, f"the clone of {move}")
             return
         self._movers.add((node.instance_id, resource))
-        self._record_eligibility(node)
+        self.record_eligibility(node)
         age = now - self._eligible_at[node, resource]
         is_eligible = age <= Limit.CLUSTER_VIEW.seconds and node.host.has_had_peer
         details = f"{move} {age:.1f} s after it was last a member that could run the resource"

@@ -241,6 +241,10 @@ class World:
             nodes[-1].process.name = label + settings.node_name
         by_host = {node.host: node for node in nodes}
         pacemaker.power_off = lambda host: by_host[host].stop_instance()
+        # A start that fails quickly can fall between two samples.
+        pacemaker.before_result = lambda host: self.region.observer.fallback.record_eligibility(
+            by_host[host]
+        )
         return nodes
 
     def _create_address(self, resource: str, kind: str) -> None:

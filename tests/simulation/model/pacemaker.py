@@ -173,6 +173,7 @@ class Pacemaker:
         hosts: The configured nodes.
         power_off: Called when a fence device turns a host off.
         on_start: Called when a host starts the first part of the service.
+        before_result: Called at the last moment of a start or a stop, before the state changes.
         fencing_ends_at: When the last attempt to fence a host ends.
     """
 
@@ -183,6 +184,7 @@ class Pacemaker:
         self.hosts: list[Host] = []
         self.power_off: Callable[[Host], None] = lambda _host: None
         self.on_start: Callable[[Host], None] = lambda _host: None
+        self.before_result: Callable[[Host], None] = lambda _host: None
         self.fencing_ends_at = 0.0
         self._isolated: Counter[frozenset[str]] = Counter()
         self._link_down_at: dict[tuple[Host, Host], float] = {}
@@ -457,6 +459,7 @@ class Pacemaker:
 
     def _begin_operation(self, host: Host, part: str, state: str, seconds: float) -> None:
         def finish() -> None:
+            self.before_result(host)
             host.states[part] = "started" if state == "starting" else "stopped"
             if state == "starting" and host.broken_starts and part == self.options.parts[-1]:
                 host.states[part] = "failed"
