@@ -142,6 +142,24 @@ def test_ip_follows_service_to_node_whose_agent_is_dead(cluster: Cluster) -> Non
     cluster.observe()
 
 
+@scenario("web", downtime_seconds=20, down_alerts=0, **ONE_MOVE)
+def test_ip_follows_service_to_restarted_instance_that_cannot_report(cluster: Cluster) -> None:
+    """The last thing that the arbiter knows about the node is EC2's event that it has stopped."""
+    ec2, node = cluster.aws.client("ec2", "lab"), cluster.world.nodes[cluster.standby]
+    cluster.aws.faults.set("refuse", principal=node.principal)
+    ec2.stop_instances(InstanceIds=[node.instance_id])
+    cluster.wait(lambda: "stopped" in cluster.read_status().get("message", ""), "the event arrives")
+    ec2.start_instances(InstanceIds=[node.instance_id])
+    cluster.rejoin()
+    cluster.observe(35)  # A real instance needs at least this long to stop and to start.
+    move_with_pacemaker(cluster)
+    cluster.wait_until_served(cluster.standby)
+    cluster.wait_until_idle()
+    clear_move(cluster)
+    cluster.observe()
+    cluster.run_reconciler()
+
+
 @scenario("two-ips", downtime_seconds=50, restarts=2)
 def test_service_returns_if_ec2_denies_the_move(cluster: Cluster) -> None:
     begin_slow_switchover(cluster, stop_seconds=3)

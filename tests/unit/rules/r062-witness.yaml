@@ -143,6 +143,21 @@
   expect: {rule: R999, kind: keep, routine: true}
   message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
 
+- name: witnessed-node-was-started-again
+  description: The instance of n2 was stopped and started, but its agent has not reported since.
+  extends: planned-move-to-a-node-without-an-agent
+  changes: {nodes.n2.received: 600 s ago, nodes.n2.ec2.state: stopped, nodes.n2.ec2.received: 500 s ago}
+  expect: {rule: R062, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip): n1 reports that the service has moved to n2"
+
+- name: witnessed-node-was-terminated
+  description: The witness must mean another instance that has the name n2.
+  extends: witnessed-node-was-started-again
+  changes: {nodes.n2.ec2.state: terminated}
+  near_miss_of: R062
+  expect: {rule: R999, kind: keep, routine: true}
+  message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
+
 - name: witnessed-node-lacks-the-private-ip
   description: EC2 could not associate the IP with n2.
   extends: planned-move-to-a-node-without-an-agent

@@ -13,7 +13,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from eip_arbiter.decision import liveness
-from eip_arbiter.decision.models import ClusterState, Node
+from eip_arbiter.decision.models import MAX_REPORT_DELAY_MS, ClusterState, Node
 
 JOINED_STATES = ("online", "standby", "maintenance")
 """The Pacemaker node states with a reliable view. A joining node may show another partition."""
@@ -39,7 +39,7 @@ def find_testimony(state: ClusterState, node: Node, resource: str, now_ms: int) 
 
     Return None if there is none, or if the node or another peer has newer information.
     """
-    if not _is_identified_by_name(state, node) or liveness.shutdown_state(node):
+    if not _is_identified_by_name(state, node):
         return None
     dissenters: list[Node] = []
     for observed_at_ms, peer in _list_observers(state, resource, now_ms):
@@ -84,8 +84,13 @@ def _is_identified_by_name(state: ClusterState, node: Node) -> bool:
 
 
 def _is_overruled(testimony: Testimony, resource: str, now_ms: int) -> bool:
-    """Return True if the node's own report takes precedence over the testimony."""
+    """Return True if an EC2 event or the node's own report takes precedence over the testimony."""
     node, report = testimony.node, testimony.node.report
+    if node.ec2_event and (instance_state := liveness.shutdown_state(node)):
+        # A much later observation shows that a stopped instance runs again, as a report would.
+        is_later = testimony.observed_after_ms - node.ec2_event.at_ms > MAX_REPORT_DELAY_MS
+        if not (is_later and instance_state in ("stopping", "stopped")):
+            return True
     if report is None or not liveness.release_reason(node, resource):
         return False
     # A live agent that reports a failure will claim the IP itself once the resource has recovered.

@@ -12,6 +12,7 @@ from eip_contract.service import CRASHING, INTERRUPTED_STATES, UNKNOWN
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import Node
+from eip_arbiter.decision.witness import find_testimony
 from eip_arbiter.health.models import Ec2Findings
 from eip_arbiter.health.readiness import (
     get_current_failure,
@@ -108,8 +109,12 @@ def _find_node_outage(context: RuleContext, node: Node) -> Outage | None:
     reason = unreachable_reason(context, node)
     since_ms = node.report.sent_at_ms if node.report else 0
     # Two cases need no evidence from peers. A reachable node has no outage, and a node that EC2
-    # shows as shutting down or off has a confirmed outage.
-    if reason is None or liveness.shutdown_state(node):
+    # shows as shutting down or off has a confirmed outage, unless a witness has seen it run since.
+    resource, now_ms = context.address.resource, context.now_ms
+    is_off = liveness.shutdown_state(node) and not find_testimony(
+        context.state, node, resource, now_ms
+    )
+    if reason is None or is_off:
         return Outage(f"{node.name} {reason}", since_ms) if reason else None
     peer_reports = list_witness_reports(context)
     if not peer_reports:
