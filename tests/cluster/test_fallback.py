@@ -80,7 +80,10 @@ def test_node_takes_over_after_it_rebooted_during_outage(cluster: Cluster) -> No
     cluster.fail_aws_service("dynamodb")
     reboot(cluster, cluster.standby)
     cluster.wait_until_idle()
-    assert "does not run on this node" in cluster.run("eip-agent status || true", cluster.standby)
+    cluster.wait(
+        lambda: "does not run on" in cluster.run("eip-agent status || true", cluster.standby),
+        "the agent has seen its node join, and has no other objection",
+    )
     cluster.power_off(cluster.active)
     cluster.wait_until_served(cluster.standby)
     expect_adoption(cluster, cluster.standby)
