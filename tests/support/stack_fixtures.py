@@ -7,6 +7,7 @@ emulator must not outlive its module.
 from __future__ import annotations
 
 import itertools
+import time
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -20,7 +21,9 @@ from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.aws.routes import Ec2ClientFactory
 from eip_arbiter.config import read_settings
 from eip_arbiter.dashboard.pages import Dashboard
+from eip_arbiter.decision.models import HOUR_MS
 from eip_arbiter.health.checker import HealthChecker
+from eip_arbiter.reconciler.dry_runs import get_day
 
 from tests import ROOT
 from tests.support.cleanup import remove_new_resources
@@ -79,6 +82,20 @@ def local(module_arbiter: LocalArbiter) -> Iterator[LocalArbiter]:
     module_arbiter.arbiter = arbiter
 
 
+def choose_cluster_id(local: LocalArbiter) -> str:
+    """Return an unused cluster ID whose daily dry runs are not due for the next three hours.
+
+    Otherwise, a test that counts calls or writes would fail at a certain time of day. The local
+    arbiter has its own clock, and the Lambda functions use the real one.
+    """
+    starts_ms = (local.now_ms, int(time.time() * 1000))
+    return next(
+        cluster_id
+        for cluster_id in (f"web-{number}" for number in _numbers)
+        if all(get_day(cluster_id, ms) == get_day(cluster_id, ms + 3 * HOUR_MS) for ms in starts_ms)
+    )
+
+
 @pytest.fixture
 def new_cluster(
     aws: AwsEmulator, invocations: Invocations, local: LocalArbiter, tmp_path: Path
@@ -87,7 +104,7 @@ def new_cluster(
     worlds: list[World] = []
 
     def make(nodes: int = 2, **more: object) -> Cluster:
-        cluster_id = f"web-{next(_numbers)}"
+        cluster_id = choose_cluster_id(local)
         names = [f"n{number}" for number in range(1, nodes + 1)]
         folder = tmp_path / cluster_id
         world = World(aws, folder, cluster_id=cluster_id, node_names=names, **more)  # type: ignore[arg-type]

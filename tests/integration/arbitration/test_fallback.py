@@ -262,7 +262,7 @@ def test_holder_that_invents_moves_causes_only_one_email(web: Web) -> None:
 
 
 @both_kinds
-@pytest.mark.parametrize("order", permutations(("n1", "n2", "reconciler")), ids="-".join)
+@pytest.mark.parametrize("order", list(permutations(("n1", "n2", "reconciler"))), ids="-".join)
 @pytest.mark.parametrize("old_holder", ["partitioned", "stopped"])
 def test_return_causes_no_move_and_no_alert(web: Web, order: list[str], old_holder: str) -> None:
     web.use_fallback("n2")
@@ -295,7 +295,7 @@ def test_reconciler_that_runs_first_sends_no_alert_about_a_dead_holder(
     web.assert_adopted_on_n2()
 
 
-@pytest.mark.parametrize("order", permutations(("n1", "n2", "reconciler")), ids="-".join)
+@pytest.mark.parametrize("order", list(permutations(("n1", "n2", "reconciler"))), ids="-".join)
 def test_return_without_a_move_causes_no_alert(web: Web, order: list[str]) -> None:
     web.local.wait(100)
     for actor in order:

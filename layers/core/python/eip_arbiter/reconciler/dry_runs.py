@@ -15,7 +15,7 @@ from zlib import crc32
 from eip_arbiter.decision.liveness import shutdown_state
 from eip_arbiter.decision.models import DAY_MS, Address, ClusterState, Node, Phase
 from eip_arbiter.health.models import CheckResult, DryRuns
-from eip_arbiter.ports import Ec2Error, FloatingIps
+from eip_arbiter.ports import DEADLINE_TOO_NEAR, Ec2Error, FloatingIps
 
 
 def is_due(state: ClusterState, last_check: CheckResult, now_ms: int) -> bool:
@@ -28,9 +28,15 @@ def is_due(state: ClusterState, last_check: CheckResult, now_ms: int) -> bool:
     # A failure is checked again after about 1, 2, 4 and so on minutes, until it is a day old.
     if last.errors and now_ms - last.at_ms >= last.at_ms - last.failing_since_ms:
         return True
-    # Each cluster's day begins at a different time, which spreads the calls over the day.
-    offset_ms = crc32(state.cluster_id.encode()) % DAY_MS
-    return (now_ms - offset_ms) // DAY_MS > (last.at_ms - offset_ms) // DAY_MS
+    return get_day(state.cluster_id, now_ms) > get_day(state.cluster_id, last.at_ms)
+
+
+def get_day(cluster_id: str, at_ms: int) -> int:
+    """Return the number of a cluster's day at a time.
+
+    Each cluster's day begins at a different time, which spreads the dry runs over the day.
+    """
+    return (at_ms - crc32(cluster_id.encode()) % DAY_MS) // DAY_MS
 
 
 def is_current(state: ClusterState, last_check: CheckResult) -> bool:
@@ -55,7 +61,7 @@ def make_dry_runs(
     errors: dict[str, dict[str, str]] = {}
     for address, node in _list_moves(state):
         if not has_time():
-            raise Ec2Error("the dry runs took too long", "")
+            raise Ec2Error(DEADLINE_TOO_NEAR, "the dry runs took too long")
         code = providers[address.kind].dry_run(
             address.floating_ip,
             node.interface_id,
