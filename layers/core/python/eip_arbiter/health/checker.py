@@ -277,10 +277,10 @@ class HealthChecker:
         until_ms = last_check.silences.get(state.cluster_id, 0)
         return ClusterHealth(
             cluster_id=state.cluster_id,
-            problems=tuple(problem for problem in problems if problem.details),
+            problems=tuple(problem for problem in problems if not problem.is_implied),
             addresses=addresses,
             state=state,
-            implied_problems=tuple(problem for problem in problems if not problem.details),
+            implied_problems=tuple(problem for problem in problems if problem.is_implied),
             silenced_until_ms=until_ms if until_ms > now_ms else 0,
         )
 

@@ -51,6 +51,7 @@ class Problem:
             problem is not silenced.
         is_unconfirmed: True if no report proves the problem, but none rules it out either. For
             example, nodes that have lost contact with AWS might still be serving clients.
+        is_implied: True if more important problems have stated all of this problem's facts.
     """
 
     cluster: str
@@ -64,6 +65,7 @@ class Problem:
     due_at_ms: int | None = None
     silenced_until_ms: int = 0
     is_unconfirmed: bool = False
+    is_implied: bool = False
 
     @property
     def key(self) -> str:

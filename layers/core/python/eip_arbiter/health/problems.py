@@ -348,22 +348,19 @@ TABLE = (
 
 
 def find_problems(evidence: Evidence, cli_options: str) -> Iterator[Problem]:
-    """Yield a problem for each row whose condition holds, most important first.
-
-    A problem has no `details` if earlier problems have stated all of its facts.
-    """
+    """Yield a problem for each row whose condition holds, most important first."""
     stated = set[str]()
     for row in TABLE:
         if facts := list(row.condition(evidence)):
             texts = [text for text in dict.fromkeys(f.text for f in facts) if text not in stated]
             stated.update(texts)
-            details = " ".join(f"{text}." for text in texts[:MAX_FACTS])
-            yield _build_problem(row, facts, details, evidence, cli_options)
+            yield _build_problem(row, facts, texts, evidence, cli_options)
 
 
 def _build_problem(
-    row: Row, facts: list[Fact], details: str, evidence: Evidence, cli_options: str
+    row: Row, facts: list[Fact], texts: list[str], evidence: Evidence, cli_options: str
 ) -> Problem:
+    """Return a row's problem. `texts` are the facts that no earlier row has stated."""
     state, silences = evidence.state, evidence.last_check.silences
     subjects = tuple(dict.fromkeys(fact.subject for fact in facts if fact.subject))
     names = [
@@ -387,13 +384,14 @@ def _build_problem(
         kind=row.name,
         severity=row.severity,
         message=(row.message if is_confirmed else row.unconfirmed_message).format(**fields),
-        details=details,
+        details=" ".join(f"{text}." for text in texts[:MAX_FACTS]),
         command=row.command.format(**fields).rstrip(),
         subjects=subjects,
         since_ms=since_ms,
         due_at_ms=None if grace_ms is None else since_ms + grace_ms,
         silenced_until_ms=until_ms if until_ms > evidence.now_ms else 0,
         is_unconfirmed=not is_confirmed,
+        is_implied=not texts,
     )
 
 
