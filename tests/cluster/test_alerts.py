@@ -237,6 +237,14 @@ def test_stopped_agent_is_not_down(cluster: Cluster) -> None:
     cluster.start_agent(cluster.active)
 
 
+@scenario("two-ips", down_alerts=0)
+def test_adding_a_slow_resource_is_not_down(cluster: Cluster) -> None:
+    cluster.run("pcs resource create backup ocf:lab:slow delay=50 --group service")
+    assert "down" not in observe_with_reconciler(cluster, 30)
+    assert "backup was added to the service" in cluster.read_status()["message"]
+    cluster.wait_until_idle()
+
+
 @scenario("web", down_alerts=0)
 def test_stopped_pacemaker_in_maintenance_mode_is_not_down(cluster: Cluster) -> None:
     cluster.run("crm_attribute --name maintenance-mode --update true")

@@ -8,6 +8,7 @@ only `eip_contract` and the standard library.
 All knowledge is in one immutable `Snapshot`. Pure functions derive everything else from it:
 
     cluster: What a cluster manager shows and can change. Start reading here.
+    new_resources: Which resources were added to a service and have not run yet.
     recovery: Whether a resource has recovered from a failure.
     snapshot: The data, and how long each condition has been true.
     report: What to report.

@@ -84,6 +84,8 @@ class Service:
             stopped until it is promoted.
         instances: The whole service's state on each member where the followed resource is active,
             is being promoted, or is unknown.
+        part_states: The state of each part on the same members, by node and then by part.
+        new_parts: The parts that were added and have not run yet. `new_resources` sets this field.
         failures: The failures of the enabled parts, by node.
         moves: The moves that affect this service.
         preferred_node: The node that last recorded itself as the holder, or "".
@@ -96,6 +98,8 @@ class Service:
     mode: Mode = Mode.MANAGED
     resource_states: Mapping[str, str] = field(default_factory=dict)
     instances: Mapping[str, ServiceInstance] = field(default_factory=dict)
+    part_states: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    new_parts: frozenset[str] = frozenset()
     failures: Mapping[str, tuple[Failure, ...]] = field(default_factory=dict)
     moves: tuple[Move, ...] = ()
     preferred_node: str = ""

@@ -26,6 +26,7 @@ from eip_contract.state import SETTLED, AddressStatus, ClusterStatus
 from eip_agent.aws.imds import Identity
 from eip_agent.cluster import Change, Cluster, Mode, Service
 from eip_agent.config import Settings
+from eip_agent.new_resources import mark_new_resources
 from eip_agent.recovery import Recoveries, Recovery, update_recoveries
 
 NEVER = -math.inf
@@ -428,6 +429,7 @@ def _list_service_conditions(snapshot: Snapshot, name: str) -> Iterator[tuple[Ha
 def record_poll(snapshot: Snapshot, cluster: Cluster, polled_at: float) -> Snapshot:
     """Return the snapshot after a successful poll of the cluster."""
     previous, clock_offset_seconds = snapshot.cluster, snapshot.unix_time - snapshot.now
+    cluster = mark_new_resources(previous, cluster)
     snapshot = replace(snapshot, cluster=cluster, polled_at=polled_at)
     if cluster.state == "offline":
         return _forget_active_resources(_forget_plans(snapshot))

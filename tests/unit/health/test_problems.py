@@ -220,6 +220,10 @@ SERVED = {
         assess(n1(service=ServiceStatus((ServiceInstance("n1", "restarted", "app"),))), n2()),
         "unknown", "yes", "app was restarted on n1",
     ),
+    "new resource": (
+        assess(n1(service=ServiceStatus((ServiceInstance("n1", "new", "backup"),))), n2()),
+        "unknown", "yes", "backup was added to the service, and is not running on n1 yet",
+    ),
     "split-brain": (
         assess(n1(**LOST_N2), claiming(state="started", public_ips=())), "split-brain", "yes",
         "n2 cannot reach n1, which has the floating IP. eip runs on both n1 and n2.",

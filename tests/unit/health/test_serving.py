@@ -141,6 +141,7 @@ UNKNOWN_CASES = {
     "agent stopped, peer cannot observe the service": (n1(ago_ms=60_000), n2()),
     "resource unmanaged": (n1(service=nginx("unmanaged")), n2()),
     "restarted after a failure": (n1(service=nginx("restarted")), n2()),
+    "added, and has not run yet": (n1(service=nginx("new")), n2()),
     "unknown state": (n1(service=nginx("unknown")), n2()),
 }
 

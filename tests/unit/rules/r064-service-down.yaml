@@ -18,6 +18,13 @@
   expect: {rule: R064, kind: grant, to: n2}
   message: "n2 gets 203.0.113.10 (eip): the service is down on n1"
 
+- name: claimant-lacks-only-a-new-resource
+  description: A resource that has never run is not needed.
+  extends: service-is-down-behind-the-followed-resource
+  changes: {nodes.n2.service: new}
+  expect: {rule: R064, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip): the service is down on n1"
+
 - name: service-may-be-restarting-on-the-holder
   description: A restart in place does not move the IP.
   extends: service-is-down-behind-the-followed-resource

@@ -20,9 +20,11 @@ RESTARTED = "restarted"
 """A resource runs again after a failure, but no recurring monitor has had time to check it."""
 CRASHING = "crashing"
 """Like `RESTARTED`, but the resource has also failed to recover from its previous failure."""
+NEW = "new"
+"""A resource was added to the service and has not run yet. All other enabled resources run."""
 INTERRUPTED_STATES = ("stopped", "failed", "starting", "stopping", "unpromoted", CRASHING)
 """The states in which a resource is supposed to serve clients, but does not."""
-SERVICE_STATES = (RUNNING, RESTARTED, *INTERRUPTED_STATES, DISABLED, UNMANAGED, UNKNOWN)
+SERVICE_STATES = (RUNNING, RESTARTED, NEW, *INTERRUPTED_STATES, DISABLED, UNMANAGED, UNKNOWN)
 """The values of `ServiceInstance.state`."""
 MAX_SERVICE_ENTRIES = 16
 """The most instances, and the most resource names, in a `ServiceStatus`."""

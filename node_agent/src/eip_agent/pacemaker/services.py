@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import xml.etree.ElementTree as ET
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 
 from eip_contract.service import DISABLED, RUNNING, UNKNOWN, UNMANAGED, ServiceInstance
@@ -69,6 +69,11 @@ class ClusterView:
             return Service(error=f"Pacemaker has no primitive, group or clone named {name}")
         parts, anchors = configuration.find_service(name), configuration.find_anchors(name)
         states = {node: self._get_resource_state(own_parts, node) for node in members}
+        part_states = {
+            node: {part: self._get_part_state(part, node) for part in parts}
+            for node, state in states.items()
+            if state != "stopped"
+        }
         bundle = next((part for part in parts if part in configuration.bundles), "")
         return Service(
             parts=tuple(parts),
@@ -79,11 +84,8 @@ class ClusterView:
                 for node, state in states.items()
                 if state not in ("stopped", "promoting")
             },
-            instances={
-                node: self._build_instance(parts, node)
-                for node, state in states.items()
-                if state != "stopped"
-            },
+            instances={node: self._build_instance(part_states[node], node) for node in part_states},
+            part_states=part_states,
             failures={node: self._list_failures(parts, node) for node in members},
             moves=self._list_moves([ban for ban in self._bans if ban.resource in anchors]),
             preferred_node=constraints.get_preferred_node(configuration.cib, anchors[-1]),
@@ -120,14 +122,13 @@ class ClusterView:
             return Mode.UNMANAGED
         return Mode.DISABLED if part in self._disabled else Mode.MANAGED
 
-    def _build_instance(self, parts: list[str], node: str) -> ServiceInstance:
+    def _build_instance(self, states: Mapping[str, str], node: str) -> ServiceInstance:
         """Return the worst state among a service's parts on a node, and the part that is in it."""
-        states = {part: self._get_part_state(part, node) for part in parts}
         worst = min(states.values(), key=_STATES_WORST_FIRST.index)
         if worst == RUNNING:
             return ServiceInstance(node)
         # Name a cause, and not a part that only waits for it.
-        candidates = [part for part in parts if states[part] == worst]
+        candidates = [part for part, state in states.items() if state == worst]
         waiting = self.configuration.find_dependents(candidates)
         part = next((each for each in candidates if each not in waiting), candidates[0])
         has_failed = worst in ("stopped", "unpromoted") and self.status.find_failure(part, node)

@@ -31,7 +31,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 
 from eip_contract.fencing import DOWN, UNCLEAN_STATES
-from eip_contract.service import DISABLED, RESTARTED, RUNNING
+from eip_contract.service import DISABLED, NEW, RESTARTED, RUNNING
 
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.models import (
@@ -390,11 +390,11 @@ class RuleContext:
         return service is not None and service.interrupted_for_ms >= liveness.SERVICE_RESTART_MS
 
     def is_running_whole_service(self, node: Node) -> bool:
-        """Return True if the node reports that every enabled part of the service runs there."""
+        """Return True if the node reports that it runs all but the disabled and new parts."""
         resource = self.address.resource
         service = liveness.get_service(node, resource)
         state = service.get_instance(node.name, resource).state if service else None
-        return state in (RUNNING, RESTARTED, DISABLED)
+        return state in (RUNNING, RESTARTED, DISABLED, NEW)
 
     def has_sole_quorum(self, claimant: Node) -> bool:
         """Return True if the claimant's partition has quorum and the holder's does not.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from functools import cached_property
 
-from eip_contract.service import DISABLED, RESTARTED, RUNNING, UNMANAGED
+from eip_contract.service import DISABLED, NEW, RESTARTED, RUNNING, UNMANAGED
 
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import Node
@@ -73,6 +73,8 @@ class AddressHealth:
         name = observed.resource or context.address.resource
         if observed.state == RESTARTED:
             return f"{name} was restarted on {node.name}, and no monitor has checked it yet"
+        if observed.state == NEW:
+            return f"{name} was added to the service, and is not running on {node.name} yet"
         if observed.state == UNMANAGED:
             return f"{name} is unmanaged in Pacemaker"
         reason = readiness.offline_reason(context, node) or f"does not report the state of {name}"

@@ -33,11 +33,10 @@ from eip_contract.state import OverlayIp
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import Address, ClusterState, LastReport, Node
+from eip_arbiter.decision.witness import JOINED_STATES
 from eip_arbiter.health.models import Ec2Findings
 from eip_arbiter.text import join_names, sanitize
 
-JOINED_STATES = ("online", "standby", "maintenance")
-"""The states of a node that has finished joining, so that Pacemaker shows the cluster reliably."""
 _FENCING_MESSAGES = {
     FAILED: "Pacemaker failed to fence {node}",
     PENDING: "Pacemaker is fencing {node}",

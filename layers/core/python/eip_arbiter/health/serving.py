@@ -7,7 +7,8 @@ The status, the alerts, the dashboard and the metrics share one definition, with
 - *Not serving*: a resource is stopped, failed, starting, stopping or unpromoted there, or the
   node is down, or the IP is somewhere else. `health.outages` describes these cases.
 - *Unknown*: there is no evidence either way, or a resource was restarted after a failure and no
-  monitor has had time to check it. That is never "ok", and never ends an outage.
+  monitor has had time to check it, or a resource was added and has not run yet. That is never
+  "ok", and never ends an outage.
 
 `health.readiness` defines the other terms.
 """
@@ -22,8 +23,8 @@ from eip_contract.service import INTERRUPTED_STATES, UNKNOWN
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import LastReport, Node
+from eip_arbiter.decision.witness import JOINED_STATES
 from eip_arbiter.health.readiness import (
-    JOINED_STATES,
     get_reported_resource,
     list_reachable_reports,
     list_standby_nodes,
