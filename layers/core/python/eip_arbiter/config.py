@@ -1,7 +1,7 @@
 """Reads a Lambda function's settings from the environment variables that `template.yaml` sets.
 
-The timeouts for EC2 calls are also defined here, because both the EC2 client and the deadline for
-moving a floating IP are based on them.
+The timeouts for AWS calls are also defined here, because both the clients and the deadlines, such
+as the deadline for moving a floating IP, are based on them.
 """
 
 from __future__ import annotations
@@ -35,6 +35,15 @@ EC2_RETRY_DELAY_SECONDS = 0.25
 
 EC2_CALL_MS = 1000 * (EC2_CONNECT_SECONDS + EC2_READ_SECONDS + EC2_RETRY_WINDOW_SECONDS)
 """The longest time that one EC2 call can take, including its retry."""
+
+QUICK_TIMEOUT_SECONDS = 1
+"""The timeout for connecting to DynamoDB, EventBridge or SNS, and also for their response."""
+
+QUICK_ATTEMPTS = 2
+"""How often botocore attempts a call to one of those services."""
+
+QUICK_CALL_MS = 1000 * QUICK_ATTEMPTS * 2 * QUICK_TIMEOUT_SECONDS
+"""The longest time that the attempts of such a call can take."""
 
 _REQUIRED_VARIABLES = {
     "STACK_NAME": (".+", "a name"),

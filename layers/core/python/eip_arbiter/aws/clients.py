@@ -32,6 +32,8 @@ from eip_arbiter.config import (
     EC2_READ_SECONDS,
     EC2_RETRY_DELAY_SECONDS,
     EC2_RETRY_WINDOW_SECONDS,
+    QUICK_ATTEMPTS,
+    QUICK_TIMEOUT_SECONDS,
 )
 from eip_arbiter.ports import ALREADY_ASSOCIATED, Ec2Error, FailureKind
 
@@ -64,7 +66,9 @@ than moving an Elastic IP with one retry."""
 EC2_RECONCILER_CONFIG = _build_config(EC2_CONNECT_SECONDS, EC2_READ_SECONDS, attempts=2)
 """The configuration for the reconciler, which checks all clusters once a minute. botocore is
 allowed to back off and retry, because no move waits for these calls."""
-DYNAMODB_CONFIG = _build_config(connect_seconds=1, read_seconds=1, attempts=2)
+DYNAMODB_CONFIG = _build_config(
+    QUICK_TIMEOUT_SECONDS, QUICK_TIMEOUT_SECONDS, attempts=QUICK_ATTEMPTS
+)
 """The configuration for DynamoDB, which normally responds within milliseconds."""
 EVENTS_CONFIG = DYNAMODB_CONFIG
 """The configuration for publishing notifications."""

@@ -88,7 +88,7 @@ class Policy:
     retry_delay_ms: int = 2_000
     drift_grace_ms: int = 15_000
     function_timeout_ms: int = 9_000
-    ec2_call_ms: int = 8_000
+    ec2_call_ms: int = 7_000
 
 
 # The location of an overlay IP whose route tables point to different targets.

@@ -33,6 +33,7 @@ from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.arbitration.discovery import Discovery
 from eip_arbiter.arbitration.history import build_standalone_entry
 from eip_arbiter.arbitration.notifications import HEARTBEAT, Notification
+from eip_arbiter.config import EC2_CALL_MS, QUICK_CALL_MS
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.fallback import find_possible_mover
 from eip_arbiter.decision.liveness import (
@@ -66,16 +67,19 @@ from eip_arbiter.reconciler.alerts import build_move_summary, update_alerts, upd
 from eip_arbiter.reconciler.delivery import CheckStore, Delivery, Mailer, enqueue
 from eip_arbiter.reconciler.lost_tags import update_lost_tags
 
-RUN_TIME_LIMIT_MS = 40_000
-"""The time into a run after which no cluster check starts, so that the run does not time out."""
-DELIVERY_TIME_LIMIT_MS = 47_000
-"""The time into a run after which the remaining notifications are left to the next run."""
 RUN_TIMEOUT_MS = 55_000
 """The function's timeout in template.yaml. A run that crashes excludes other runs for this long."""
+DELIVERY_TIME_LIMIT_MS = RUN_TIMEOUT_MS - 2 * QUICK_CALL_MS
+"""The time into a run after which the remaining notifications are left to the next run.
+
+This leaves time to send one notification and to record that it was sent.
+"""
+RUN_TIME_LIMIT_MS = DELIVERY_TIME_LIMIT_MS - EC2_CALL_MS
+"""The time into a run after which no cluster check starts, because a check can move an IP."""
+DRY_RUN_TIME_LIMIT_MS = RUN_TIME_LIMIT_MS - 2 * EC2_CALL_MS
+"""The time into a run after which no dry run starts. An overlay IP needs two calls in a row."""
 HISTORY_ENTRIES_READ = 30
 """How many history entries are searched for the reason of a move."""
-DRY_RUN_TIME_LIMIT_MS = 28_000
-"""The time into a run after which no dry run starts, because it can take as long as a real move."""
 
 Associations = Mapping[AddressId, Association | None]
 """Where EC2 has each address, by `Address.id`. None means that the address is not associated."""
