@@ -126,8 +126,8 @@ def _submit_and_probe(context: Context, request: Json, timeout: float, probe: Pr
             # After a failed switchover, the gap lasts until Pacemaker has recovered the service.
             if response["outcome"] != "accepted":
                 # An operator who sees failing connections should not have to wait for the probe.
-                undo = f"\nIf you need to move back, run: {undo_command}" if undo_command else ""
-                click.echo(f"{response['message']}{undo}", err=True)
+                notice = f"The move has finished. If you need to move back, run: {undo_command}"
+                click.echo(notice if undo_command else response["message"], err=True)
                 is_reachable = probe.wait_until_stable()
         except (CommandError, KeyboardInterrupt):
             print_notice(f"The probe ended early. {probe.summarize()['message']}")
@@ -266,9 +266,8 @@ def _print_preview(
     for problem in cluster_status["problems"]:
         style = output.SEVERITY_STYLES.get(problem["severity"], "")
         print_notice(f"{problem['message']} {problem['details']}", style)
-    since = f", for {output.format_age(address['since_ms'])}" if address.get("since_ms") else ""
     active_node = address["active_node"] or "no node"
-    print_notice(f"Now: {output.format_address(address)} is on {active_node}{since}.")
+    print_notice(f"Now: {output.format_address(address)} is on {active_node}.")
     print_notice(f"Then: {preview.get('plan', preview['message'])}.")
     if warning is not None:
         print_notice(f"Forced despite this check: {warning}.", output.SEVERITY_STYLES["critical"])

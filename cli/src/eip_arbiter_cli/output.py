@@ -143,7 +143,8 @@ def render_doctor(response: Json) -> RenderableType:
         else:
             text = f"Check failed ({check['check']}): {check['message']}\n\n"
             parts.append(_render_unwrapped(text, SEVERITY_STYLES["critical"]))
-    return Group(*parts, table, *render_warnings(response))
+    next_step = "To check quorum and fencing too, run on a node: sudo eip-agent doctor\n"
+    return Group(*parts, table, *render_warnings(response), _render_unwrapped(next_step, ""))
 
 
 def render_warnings(response: Json) -> list[RenderableType]:

@@ -293,7 +293,6 @@ def reduce_status(status: ClusterStatus, instance_id: str, *, has_peer: bool) ->
             phase=SETTLED,
             request_id=None,
             request_target=None,
-            request_until_ms=0,
             is_foreign=address.is_foreign,
         )
         for name, address in status.addresses.items()

@@ -168,10 +168,10 @@ def test_man_pages_are_free_of_warnings(page: Path) -> None:
 def test_sample_configuration_and_man_page_define_exactly_the_settings() -> None:
     settings = {field.name for field in fields(Settings)}
     sample = (ROOT / "node_agent/etc/eip-agent.conf").read_text()
-    assert set(re.findall(r"^#?([a-z_]+) =", sample, re.MULTILINE)) == settings
+    assert set(re.findall(r"^#?([a-z0-9_]+) =", sample, re.MULTILINE)) == settings
     page = (ROOT / "node_agent/man/eip-agent.conf.5").read_text()
     entries = " ".join(re.findall(r"^\.TP\n\.BR? (.*)", page, re.MULTILINE))
-    assert set(re.findall(r"[a-z][a-z_]+", entries)) == settings
+    assert set(re.findall(r"[a-z][a-z0-9_]+", entries)) == settings
 
 
 def test_man_page_defines_exactly_the_options_of_each_command(

@@ -299,11 +299,7 @@ def test_status_for_nodes_shows_the_grant_request_split_brain_and_reports(
     assert status is not None
     found = status.addresses["eip"]
     assert (found.holder, found.term, found.phase) == (builders.N1, 1, "moving")
-    assert (found.request_id, found.request_target, found.request_until_ms) == (
-        "o-1",
-        builders.N2,
-        NOW + 9,
-    )
+    assert (found.request_id, found.request_target) == ("o-1", builders.N2)
     assert found.is_contested
     reports = {i: (node.name, node.last_report) for i, node in status.nodes.items()}
     assert reports == {builders.N1: ("n1", (1, 1)), builders.N2: ("n2", (1, 1))}

@@ -264,8 +264,7 @@ def test_agent_reads_the_same_values_as_the_arbiter() -> None:
         for name in theirs.keys() & set(dir(agent)):
             assert ours.get(name) == theirs[name], name
     address, node = status.addresses["eip"], status.nodes["i-1"]
-    request = address.request_id, address.request_target, address.request_until_ms
-    assert request == ("ops-2", "i-1", 60_000)
+    assert (address.request_id, address.request_target) == ("ops-2", "i-1")
     assert (address.request_force, address.is_contested) == (True, True)
     assert (node.name, node.last_report, node.is_late) == ("n1", (3, 41), True)
     assert (node.reachable_nodes, node.active_resources) == (("n1",), ("eip",))

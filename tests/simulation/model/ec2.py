@@ -69,7 +69,7 @@ class ModelEc2:
     _stale_associations: dict[AddressId, list[tuple[float, Association | None]]] = field(
         default_factory=dict
     )
-    """By `Address.id`, the earlier associations and until when EC2 still reports each one."""
+    """Outdated associations that EC2 still returns, each with its end time, by `Address.id`."""
 
     _count: int = 0
 

@@ -311,7 +311,7 @@ class Ec2Port(SimulatedClient):
 
 
 class FakeNotifier:
-    """Shows the arbiter's events to the observer."""
+    """A notifier that passes each notification to the simulation's invariant checks."""
 
     def __init__(self, region: Region) -> None:
         self._region = region

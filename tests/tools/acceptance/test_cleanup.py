@@ -31,7 +31,7 @@ Capture = pytest.CaptureFixture[str]
 
 @pytest.fixture
 def run(account: EmulatedAccount) -> Run:
-    """Return a run whose arbiter consists only of the table."""
+    """Return a run that deploys a stack with only a DynamoDB table, which is much faster."""
     template = Path(__file__).with_name("minimal_arbiter.yaml")
     sam = FakeSam(account.aws.region, cloudformation=account.cloudformation, template=template)
     return replace(account.run, sam=sam)

@@ -96,7 +96,7 @@ class Node:
             is_fragile=False,
         )
         elastic_ip, holder = ElasticIp("eipalloc-1", 0), N1 if active == "n1" else N2
-        address = AddressStatus("eip", IP, elastic_ip, holder, 1, SETTLED, None, None, 0)
+        address = AddressStatus("eip", IP, elastic_ip, holder, 1, SETTLED, None, None)
         nodes = {
             instance_id: NodeStatus(interface_id=interface_id, private_ips=("10.0.0.1",))
             for instance_id, interface_id in INTERFACES.items()

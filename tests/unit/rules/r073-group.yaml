@@ -12,7 +12,7 @@
       challenging_for: 5 s
   addresses: {eip: {holder: n2, granted: 1 s ago}, vip: {holder: n1, granted: 90 s ago}}
   expect: {rule: R073, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.11 (vip): the rest of the resource group has moved away from n1"
+  message: "n2 gets 203.0.113.11 (vip): the other floating IPs of the service have moved away from n1"
 
 - name: independent-services
   description: Only the claimant reports that the two resources form a group.

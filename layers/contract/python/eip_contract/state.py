@@ -100,8 +100,6 @@ class AddressStatus:
         phase: `MOVING` while the IP is being moved to the holder, and otherwise `SETTLED`.
         request_id: The ID of the pending failover request, or None if no request is pending.
         request_target: The ID of that request's target instance, or None if no request is pending.
-        request_until_ms: When that request expires, in milliseconds since the epoch. The value is 0
-            if no request is pending.
         request_force: Whether the operator made the request with `--force`.
         is_contested: Another node claims the IP while the holder still reports being active. The
             holder must then keep reporting at the fast interval to show that it is alive.
@@ -118,7 +116,6 @@ class AddressStatus:
     phase: str
     request_id: str | None
     request_target: str | None
-    request_until_ms: int
     request_force: bool = False
     is_contested: bool = False
     is_foreign: bool = False
@@ -354,7 +351,6 @@ def _read_address(resource: str, record: Mapping[str, Any]) -> AddressStatus:
         phase=_require_str(record["phase"]),
         request_id=_require_optional_str(request.get("id")),
         request_target=_require_optional_str(request.get("target")),
-        request_until_ms=_require_int(request.get("until_ms", 0)),
         request_force=bool(request.get("force", False)),
         is_contested=bool(record.get("split_brain_claimant")),
         is_foreign=bool(record.get("is_foreign")),

@@ -21,7 +21,7 @@ from tests.support.agent.hostile import build_response
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.world import World
 
-ADDRESS = AddressStatus("eip", "", ElasticIp("", 0), None, 0, SETTLED, None, None, 0)
+ADDRESS = AddressStatus("eip", "", ElasticIp("", 0), None, 0, SETTLED, None, None)
 OVERLAY_ROUTE = "10.99.0.10/32"
 
 

@@ -26,9 +26,7 @@ from tests.support.agent.fake_node import ME, PUBLIC_IP, FakeNode, wait_until
 SETTINGS = Settings(cluster_id="web")
 PRIMARY, SECONDARY = "10.0.0.10", "10.0.0.11"
 NODE = NodeStatus(interface_id="eni-1", private_ips=(PRIMARY, SECONDARY))
-ADDRESS = AddressStatus(
-    "eip", PUBLIC_IP, ElasticIp("eipalloc-1", 0), None, 1, SETTLED, None, None, 0
-)
+ADDRESS = AddressStatus("eip", PUBLIC_IP, ElasticIp("eipalloc-1", 0), None, 1, SETTLED, None, None)
 ON_SECONDARY = replace(ADDRESS, floating_ip=ElasticIp("eipalloc-1", 1))
 OVERLAY = replace(
     ADDRESS, ip="10.99.0.10", floating_ip=OverlayIp("10.99.0.10/32", ("rtb-1",), "web")

@@ -467,13 +467,6 @@ def _list_passed_checks(
             yield "address", True, f"{holder.name} has {label} and runs {names}."
         if health.failover != "no" and dry_run:
             yield from _list_standby_checks(cluster, health, dry_run)
-    if cluster.addresses and not cluster.problems:
-        limit = "Quorum and fencing after a failure of the active node were not checked."
-        yield (
-            "takeover",
-            True,
-            f"{limit} To check their settings, run on a node: sudo eip-agent doctor",
-        )
     if cluster.fallback.state in ("ready", "none"):
         yield "fallback", True, cluster.fallback.message
     verified = "Membership is verified, so a clone of a node cannot get an address."

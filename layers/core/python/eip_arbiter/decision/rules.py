@@ -292,7 +292,7 @@ def r073_group(context: RuleContext) -> Decision | None:
     """
     if context.group_claimant is None:
         return None
-    reason = f"the rest of the resource group has moved away from {_holder_name(context)}"
+    reason = f"the other floating IPs of the service have moved away from {_holder_name(context)}"
     return _build_grant(context, "R073", context.group_claimant, reason)
 
 

@@ -90,7 +90,7 @@ def _run_locked(settings: Settings, options: Options) -> int:
     if nodes := ", ".join(current.other_nodes):
         print(f"Other floating IPs are active on {nodes}. Run this command there.")
     elif options.leave:
-        print("Run this command on every other node.")
+        print("Run this command on each node on which you have not run it yet.")
         print(f"Then, on your workstation, run: eip-arbiter leave {settings.cluster_id}")
     return os.EX_OK
 

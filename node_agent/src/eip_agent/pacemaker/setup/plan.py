@@ -99,7 +99,8 @@ def plan_setup(
             _check_dummy(configuration, cluster, primitives[name])
     if stock and len(cluster.instance_ids) < len(cluster.members):
         raise NotReadyError(
-            "The agent has not started on every node. On each, run: eip-agent doctor"
+            "The agent has not started on every node. Wait a minute, and try again. "
+            "If this error persists, run on each node: eip-agent doctor"
         )
     _plan_swap(plan, view, cluster, stock, build_replacement)
     _plan_alert(plan, cib, pipe)
