@@ -18,7 +18,7 @@ KINDS: dict[str, tuple[str, ReportOverrides, ReportOverrides]] = {
     "standby sick": ("no-standby", {}, {"health_failures": ("/data is full",)}),
     "holder's agent ended": ("unknown", None, {}),
     "no scheduler": ("no-standby", {}, {"could_run": None}),
-    "split-brain": ("split-brain", {"lost": ("n2",)}, {"lost": ("n1",), **_FAILED}),
+    "split-brain": ("split-brain", {"lost": ("n2",)}, {"lost": ("n1",), "state": "started"}),
     "failed on both": ("down", _FAILED, _FAILED),
     "both dead": ("down", None, None),
     "holder dead, standby banned": ("down", None, {"lost": ("n1",), **_BANNED}),

@@ -144,7 +144,8 @@ def render_doctor(response: Json) -> RenderableType:
             text = f"Check failed ({check['check']}): {check['message']}\n\n"
             parts.append(_render_unwrapped(text, SEVERITY_STYLES["critical"]))
     next_step = "To check quorum and fencing too, run on a node: sudo eip-agent doctor\n"
-    return Group(*parts, table, *render_warnings(response), _render_unwrapped(next_step, ""))
+    footer = [] if response["problems"] else [_render_unwrapped(next_step)]
+    return Group(*parts, table, *render_warnings(response), *footer)
 
 
 def render_warnings(response: Json) -> list[RenderableType]:

@@ -157,7 +157,8 @@ class StorePair:
         address = replace(
             state.addresses[resource],
             holder=holder,
-            term=state.addresses[resource].term + rng.randint(0, 1),
+            # The first grant has term 1.
+            term=max(1, state.addresses[resource].term + rng.randint(0, 1)),
             phase=rng.choice((Phase.MOVING, Phase.MOVING, Phase.SETTLED))
             if holder
             else Phase.SETTLED,
