@@ -43,11 +43,14 @@ def _adopt_client_context(client: socket.socket, streams: list[int]) -> None:
     for variable in _read_strings(process / "environ"):
         name, _, value = variable.partition("=")
         os.environ[name] = value
-    directory = os.open(process / "cwd", os.O_RDONLY)
+    root, directory = (os.open(process / name, os.O_RDONLY) for name in ("root", "cwd"))
     libc = ctypes.CDLL(None, use_errno=True)
     for name in ("net", "uts", "ipc", "pid", "mnt"):  # "mnt" is last, because it changes /proc.
         if libc.setns(os.open(process / "ns" / name, os.O_RDONLY), 0):
             raise OSError(ctypes.get_errno(), f"Cannot join the {name} namespace")
+    # Joining a mount namespace leaves a chroot, such as that of `tools.lab.distributions`.
+    os.fchdir(root)
+    os.chroot(".")
     os.fchdir(directory)
 
 
