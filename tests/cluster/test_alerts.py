@@ -246,6 +246,16 @@ def test_adding_a_slow_resource_is_not_down(cluster: Cluster) -> None:
 
 
 @scenario("web", down_alerts=0)
+def test_added_resource_that_fails_in_the_followed_group_is_not_down(cluster: Cluster) -> None:
+    start = "op start timeout=20s on-fail=block"
+    # The Dummy agent cannot start, because the directory of its state file does not exist.
+    options = f"state=/nonexistent/backup {start} --group website"
+    cluster.run(f"pcs resource create backup ocf:pacemaker:Dummy {options}")
+    assert "down" not in observe_with_reconciler(cluster, 30)
+    assert "backup was added to the service" in cluster.read_status()["message"]
+
+
+@scenario("web", down_alerts=0)
 def test_stopped_pacemaker_in_maintenance_mode_is_not_down(cluster: Cluster) -> None:
     cluster.run("crm_attribute --name maintenance-mode --update true")
     cluster.wait_until_idle()

@@ -35,7 +35,8 @@ def _mark_service(previous: Service, service: Service) -> Service:
         part
         for part in service.parts
         if part in added or part in previous.new_parts
-        if all(states[part] != RUNNING for states in service.part_states.values())
+        # A clone can start on one node long before it starts on another.
+        if {states[part] for states in service.part_states.values()} != {RUNNING}
     )
     instances = dict(service.instances)
     for node, states in service.part_states.items():

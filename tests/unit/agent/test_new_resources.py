@@ -48,6 +48,17 @@ def test_added_resource_counts_after_it_has_run() -> None:
     assert poll(node, app="running", backup="starting").state == "starting"
 
 
+def test_added_clone_stays_new_while_it_runs_only_on_another_node() -> None:
+    node = Node("n1").run(1)
+    running = dict.fromkeys(("eip", "app", "backup"), "running")
+    node.set_service(
+        parts=tuple(running),
+        part_states={"n1": {**running, "backup": "starting"}, "n2": running},
+        instances={"n1": ServiceInstance("n1", "starting", "backup"), "n2": ServiceInstance("n2")},
+    )
+    assert node.run(1).snapshot.get_instance("eip", "n1").state == "new"
+
+
 def test_added_resource_does_not_hide_that_another_resource_is_stopped() -> None:
     node = Node("n1").run(1)
     assert poll(node, app="stopped", backup="starting").state == "starting"

@@ -142,6 +142,7 @@ UNKNOWN_CASES = {
     "resource unmanaged": (n1(service=nginx("unmanaged")), n2()),
     "restarted after a failure": (n1(service=nginx("restarted")), n2()),
     "added, and has not run yet": (n1(service=nginx("new")), n2()),
+    "added to a followed group, and failed": (n1(state="failed", service=nginx("new")), n2()),
     "unknown state": (n1(service=nginx("unknown")), n2()),
 }
 

@@ -18,7 +18,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from eip_contract.report import ResourceState
-from eip_contract.service import INTERRUPTED_STATES, UNKNOWN
+from eip_contract.service import INTERRUPTED_STATES, NEW, UNKNOWN
 
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
@@ -115,7 +115,8 @@ def _read_own_report(report: LastReport, reported: ResourceState, name: str) -> 
     if reported.state == "unknown" or reported.is_missing:
         return Observation()
     observed = _read_service_status(report, report.node_name, name)
-    if reported.state == "started":
+    # A followed group counts as failed even if only a new resource in it has failed.
+    if reported.state == "started" or observed.state == NEW:
         return observed
     since_ms = observed.since_ms or report.sent_at_ms - reported.for_ms
     # The service's state is more specific. For example, it shows a promotion that is in progress.
