@@ -500,7 +500,7 @@ Resources:
             Resource: "*"
 
   OperatorPolicy:
-    # This is ReadOnlyPolicy plus the function Api, lambda:GetAccountSettings and logs:StopQuery.
+    # This is ReadOnlyPolicy plus the function Api and logs:StopQuery.
     Type: AWS::IAM::ManagedPolicy
     Properties:
       Description: Full access to the EIP Arbiter CLI and dashboard
@@ -535,7 +535,7 @@ Resources:
             Effect: Allow
             Action: [cloudwatch:DescribeAlarms, cloudwatch:GetMetricData, cloudwatch:ListDashboards,
                      cloudwatch:ListMetrics, ec2:DescribeAddresses, ec2:DescribeAvailabilityZones,
-                     ec2:DescribeInstances, ec2:DescribeRouteTables, lambda:GetAccountSettings,
+                     ec2:DescribeInstances, ec2:DescribeRouteTables,
                      logs:GetQueryResults, logs:StopQuery]
             Resource: "*"
 

@@ -483,7 +483,7 @@ Resources:
         IamInstanceProfile: {Arn: !GetAtt NodeProfile.Arn}
         SecurityGroupIds: [!GetAtt NodeGroup.GroupId]
         # A hop limit of 1 is enough for the agent; a container would need 2.
-        MetadataOptions: {HttpTokens: required, HttpPutResponseHopLimit: 1, InstanceMetadataTags: enabled}
+        MetadataOptions: {HttpTokens: required, HttpPutResponseHopLimit: 1}
         TagSpecifications:
           # CloudFormation might not propagate this tag. For a node with one interface, the arbiter associates
           # the address by instance ID, and needs the tag only if IAM also checks access to the interface.

@@ -185,14 +185,12 @@ def node_report(
         cluster_id="web",
         node_name=f"n{number}",
         instance_id=instance_id(number),
-        availability_zone="eu-central-1a",
         agent_version="0.5.0",
         incarnation=incarnation,
         seq=seq,
-        observed_at_ms=NOW,
         next_report_within_ms=10_000,
         pacemaker=PacemakerStatus(
-            "online", "n1", True, "two_node", tuple(n for n in ("n1", "n2") if n not in lost)
+            "online", True, "two_node", tuple(n for n in ("n1", "n2") if n not in lost)
         ),
         suspects=tuple(Suspect(name, 2_000) for name in lost),
         resources={"eip": resource_state},

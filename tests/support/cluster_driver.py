@@ -62,7 +62,6 @@ class Cluster:
             pacemaker=changes.get("pacemaker", replace(default.pacemaker, members=members)),
             cluster_id=changes.get("cluster_id", self.id),
             instance_id=self.instance(node),
-            availability_zone=self.world.nodes[node].availability_zone,
         )
 
     def runs(self, node: str, **changes: Any) -> NodeReport:
@@ -79,7 +78,7 @@ class Cluster:
         return self.report(node, **{"public_ips": (), **changes})
 
     def claims(self, node: str, *, lost: tuple[str, ...] = ("n1",), **changes: Any) -> NodeReport:
-        """Build a fast report of a node that is starting the resource and awaits its grant."""
+        """Build a fast report of a node that is starting the resource and does not hold its IP."""
         claim = {"state": "starting", "for_ms": 0, "pending_claims": ("eip",)}
         return self.report(
             node, **{**claim, "next_report_within_ms": 1_000, "lost": lost, **changes}

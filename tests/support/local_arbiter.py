@@ -239,7 +239,7 @@ class LocalArbiter:
         the first cluster's items.
         """
         if self._settled is None or len(cluster.world.nodes) != SETTLED_NODES:
-            # The start on n1 completes after the grant, which proves that n1 can reach AWS.
+            # A report after the grant proves that n1 can reach AWS.
             self.wait(-0.001)
             self.deliver(cluster.claims("n1", lost=()))
             for node in list(cluster.world.nodes)[1:]:

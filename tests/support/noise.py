@@ -42,9 +42,7 @@ TEXT_FIELDS: dict[type, tuple[str, ...]] = {
     Problem: ("message", "details"),
     ClusterRecord: ("error",),
 }
-TEXT_KEYS = frozenset(
-    {"message", "details", "reasons", "reason", "plan", "failing", "command", "afterwards"}
-)
+TEXT_KEYS = frozenset({"message", "details", "reason", "plan", "failing", "command"})
 """The keys of responses and events whose values are only displayed."""
 
 VARIANTS = {

@@ -172,7 +172,7 @@ def build_simulated_cluster(
     Args:
         folder: The parent of the nodes' folders.
         aws: The emulator that the agents report to.
-        world: The nodes' instances and the floating IPs. The IP resources form one group.
+        world: The nodes' instances and the floating IPs. The followed resources form one group.
         pages: The port of each node's web page.
         token_ms: Corosync's token timeout.
         cluster_id: The value of the tag `eip-arbiter:cluster`.

@@ -170,7 +170,7 @@ class Timeline:
         suspects = ", ".join(suspect["node_name"] for suspect in report["suspects"])
         if self._swap_value(f"suspects of {node}", suspects) != suspects and suspects:
             self.add(Event(at, "suspicion", node, f"{node} cannot reach {suspects}"))
-        claims = ", ".join(report["awaiting"])
+        claims = ", ".join(report["pending_claims"])
         if self._swap_value(f"claims of {node}", claims) != claims and claims:
             self.add(Event(at, "claim", node, f"{node} claims {claims}"))
         states = {entry["state"] for entry in report["resources"].values()}

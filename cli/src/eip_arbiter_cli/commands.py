@@ -184,7 +184,7 @@ def _print_query(context: Context, query: Query, *, watch: bool) -> ExitCode:
 def history(
     context: Context, cluster: str | None, limit: int, show_all: bool, verbose: bool
 ) -> None:
-    """Show recent moves and refusals, with their reasons.
+    """Show recent moves and other events, with their reasons.
 
     \b
     Example:

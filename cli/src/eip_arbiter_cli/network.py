@@ -226,8 +226,9 @@ def check_aws_access(
             problem = "reaches AWS only through its public IPv4 address, which it loses in a move"
         ipv4_option = "one Elastic IP per node" if floating_ips else "a route to the internet"
         warnings.append(
-            f"{format_instance(node)} {problem}. A node cannot take over without access to AWS, so "
-            "the network must change first, before you run `eip-agent setup`. "
+            f"{format_instance(node)} {problem}. The IP might not follow the service to a node "
+            "without access to AWS, so the network must change first, before you run "
+            "`eip-agent setup`. "
             f"Add IPv6, {ipv4_option}, or VPC endpoints for events and dynamodb. "
             "See docs/network.md."
         )

@@ -224,7 +224,7 @@ def _describe_node(node: Json) -> str:
     name = f"{node['node']} ({node['instance']})"
     if node["report"] is None:
         return f"{name}: no report."
-    text = f"{name}: agent {node['agent_version'] or 'unknown'}, Pacemaker"
+    text = f"{name}: agent {node['agent_version']}, Pacemaker"
     if node["silent"]:
         return f"{text} unknown, last {node['pacemaker']}."
     # Suspects are members that the node has recently failed to reach.

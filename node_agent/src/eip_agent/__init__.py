@@ -24,7 +24,8 @@ Terms:
     followed resource: The resource whose node gets a floating IP.
     service: The followed resource, and all resources that must run on the same node.
     holder: The node to which the arbiter has granted a floating IP.
-    claim: A report that this node starts or runs the followed resource, but is not the holder.
+    claim: A report that this node starts or runs the followed resource. A claim is *pending* while
+        the node is not the holder.
     move: The relocation of a service for a failover request, by means of a temporary ban.
 
 Names that end in `_at` are monotonic times in seconds.

@@ -40,7 +40,6 @@ class Failure(NamedTuple):
 
     Attributes:
         resource: The resource's name.
-        fail_count: How often the resource has failed there since the last cleanup.
         is_start: Whether a failed start or promotion is among them.
         failed_at: When the resource last failed there, in Unix seconds, or 0 if that is unknown.
         started_at: When it was last started or promoted there, in Unix seconds, or 0 if unknown.
@@ -48,7 +47,6 @@ class Failure(NamedTuple):
     """
 
     resource: str
-    fail_count: int
     is_start: bool = False
     failed_at: float = 0.0
     started_at: float = 0.0
@@ -129,7 +127,7 @@ class Cluster:
         dc: The node that coordinates this partition (the Designated Controller), if one is elected.
         quorate: Whether this partition has quorum.
         quorum_mode: One of `eip_contract.report.QUORUM_MODES`.
-        must_stop_resources: Whether this partition lacks quorum, and may run no resources without.
+        must_stop_resources: Whether all resources must stop, because this partition lacks quorum.
         members: The numeric ID of each node in this partition, by name.
         available: The members that may start resources.
         lost: The nodes that dropped out without a clean shutdown.
@@ -202,7 +200,10 @@ class EndMove:
 
 @dataclass(frozen=True)
 class SetPreference:
-    """Let a node win the tie if a service is active on multiple nodes. "" removes the record."""
+    """Choose the node that keeps a service if the service is active on multiple nodes.
+
+    An empty `node` removes the preference.
+    """
 
     resource: str
     node: str

@@ -16,7 +16,10 @@ from eip_agent.snapshot import SETTLING_SECONDS, Condition, Snapshot
 _CONFIRMATION_SECONDS = 10.0
 """If other resources keep the cluster busy, a move is done after the service has run this long."""
 _MAX_PREDICTION_AGE_SECONDS = 5.0
-"""If the cluster keeps changing, how long a prediction remains usable after the next is due."""
+"""After the cluster has changed, a prediction stays valid until it is this old.
+
+Twice the time that the prediction took is added, so that a slow node can use its predictions.
+"""
 
 
 def update_progress(snapshot: Snapshot) -> RequestProgress | None:

@@ -111,7 +111,8 @@ def _find_location_objection(snapshot: Snapshot, name: str) -> str:
         return "this node has the IP"
     if rival := find_rival(snapshot, name):
         return f"{status.node(rival).name} has the IP, and may still be serving in a partition"
-    # A failover must not depend on a lookup, but an outage must not make every holder call EC2.
+    # If the lookup has failed, move the IP anyway, unless a peer also runs the resource or instance
+    # metadata shows the IP here. Otherwise, every holder would repeat its move during an outage.
     is_in_metadata = snapshot.addresses[name].ip in (snapshot.public_ips or ())
     if state.location is None and (peers or is_in_metadata):
         return "EC2 does not show where the IP is, and it may already be in the right place"

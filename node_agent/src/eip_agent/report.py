@@ -64,21 +64,19 @@ def _build_report(snapshot: Snapshot) -> NodeReport:
         cluster_id=snapshot.settings.cluster_id,
         node_name=cluster.node_name,
         instance_id=snapshot.identity.instance_id,
-        availability_zone=snapshot.identity.availability_zone,
         agent_version=__version__,
         incarnation=incarnation,
         seq=seq,
-        observed_at_ms=_to_ms(snapshot.unix_time),
         next_report_within_ms=_to_ms(_choose_interval(snapshot)),
         pacemaker=PacemakerStatus(
-            cluster.state, cluster.dc, cluster.quorate, cluster.quorum_mode, members, age_ms
+            cluster.state, cluster.quorate, cluster.quorum_mode, members, age_ms
         ),
         suspects=tuple(
             Suspect(node, _to_ms(snapshot.get_age(Condition.LOST, node)))
             for node in sorted(snapshot.lost_peers)[:MAX_NODES]
         ),
         resources={name: _build_resource(snapshot, name) for name in names},
-        pending_claims=snapshot.claims,
+        pending_claims=snapshot.pending_claims,
         health_failures=cluster.health_failures,
         public_ips=None if snapshot.public_ips is None else tuple(public_ips[:MAX_PUBLIC_IPS]),
         request=snapshot.progress,
@@ -159,16 +157,16 @@ def _choose_number(snapshot: Snapshot) -> ReportNumber:
 def _choose_interval(snapshot: Snapshot) -> float:
     """Return the seconds until the next report, assuming that nothing changes."""
     cluster, lost = snapshot.cluster, snapshot.lost_peers
-    for name in snapshot.claims:
+    for name in snapshot.pending_claims:
         age = snapshot.get_age(Condition.CLAIM, name, snapshot.get_holder(name), lost)
         if age < RECENT_SECONDS:
             return CLAIM_SECONDS
     is_unsettled = (
-        any(name in snapshot.addresses for name in snapshot.claims)
+        any(name in snapshot.addresses for name in snapshot.pending_claims)
         or snapshot.is_contested
         or snapshot.request
-        # The arbiter expects fast reports from a holder until it has stored a report that no longer
-        # lists the claimant as a member.
+        # The arbiter applies the short challenge timeout while this node's stored report lists a
+        # lost peer as a member. Report quickly until it has stored a report without that peer.
         or any(node in cluster.members or not snapshot.is_status_current for node in lost)
         or any(snapshot.get_age(Condition.LOST, node) < RECENT_SECONDS for node in lost)
         # Each report makes the arbiter resume an unfinished move.
@@ -188,7 +186,10 @@ def _choose_interval(snapshot: Snapshot) -> float:
 
 
 def is_node_state_uncertain(snapshot: Snapshot) -> bool:
-    """Return True if the node has recently lost its view, and may be in a partition unawares."""
+    """Return True if the node is joining, or has recently become unable to read the cluster.
+
+    Such a node might be in a partition that it cannot detect.
+    """
     state = snapshot.cluster.state
     is_recent = snapshot.get_age(Condition.NODE_STATE, state) < RECENT_SECONDS
     return state == "pending" or (state == "unknown" and is_recent)
@@ -204,7 +205,6 @@ def _strip_times(report: NodeReport) -> NodeReport:
     return replace(
         report,
         seq=0,
-        observed_at_ms=0,
         pacemaker=replace(report.pacemaker, age_ms=0),
         suspects=tuple(Suspect(each.node_name, 0) for each in report.suspects),
         resources=resources,

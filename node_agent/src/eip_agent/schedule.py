@@ -93,7 +93,7 @@ def schedule_prediction(snapshot: Snapshot) -> float:
 def schedule_status(snapshot: Snapshot) -> float:
     """Return when the arbiter's state must be read. The function URL also returns that state."""
     read_at = max(snapshot.started_at[Task.DYNAMODB], snapshot.status_read_at)
-    if snapshot.is_moving or snapshot.claims:
+    if snapshot.is_moving or snapshot.pending_claims:
         return read_at + FAST_SECONDS
     # Check soon whether the last report has arrived.
     sent_at = snapshot.get_since(Condition.UNCONFIRMED, snapshot.confirmed)
@@ -104,7 +104,7 @@ def schedule_status(snapshot: Snapshot) -> float:
 
 def schedule_metadata(snapshot: Snapshot) -> float:
     """Return when instance metadata must be read, which is sooner while a public IP may change."""
-    is_changing = snapshot.claims or any(
+    is_changing = snapshot.pending_claims or any(
         (address.ip in (snapshot.public_ips or ())) != snapshot.is_holder(name)
         for name, address in snapshot.addresses.items()
         if isinstance(address.floating_ip, ElasticIp)

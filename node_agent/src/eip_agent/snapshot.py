@@ -325,8 +325,11 @@ class Snapshot:
         return (self.cluster.lost | without_link) - {self.cluster.node_name}
 
     @cached_property
-    def claims(self) -> tuple[str, ...]:
-        """The resources that need their IP here. One that is also active on the holder does not."""
+    def pending_claims(self) -> tuple[str, ...]:
+        """The followed resources that run on this node while it does not hold their IP.
+
+        A resource is left out if it also runs on a reachable holder, as a clone does.
+        """
         return tuple(
             name
             for name in self.settings.resources
@@ -392,7 +395,7 @@ def _list_conditions(snapshot: Snapshot) -> Iterator[tuple[Hashable, ...]]:
     yield Condition.NODE_STATE, cluster.state
     yield from ((Condition.LOST, node) for node in lost)
     yield from ((Condition.MOVE, move.request_id) for move in cluster.moves)
-    for name in snapshot.claims:
+    for name in snapshot.pending_claims:
         yield Condition.CLAIM, name, snapshot.get_holder(name), lost
     yield from _list_arbiter_conditions(snapshot)
     for name in snapshot.settings.resources:

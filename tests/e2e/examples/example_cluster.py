@@ -70,7 +70,6 @@ class ExampleCluster:
             report,
             cluster_id="web",
             instance_id=node.instance_id,
-            availability_zone=node.availability_zone,
             resources=dict.fromkeys(self._resources, report.resources["eip"]),
         )
         entry = {

@@ -29,7 +29,6 @@ def test_nodes_run_in_two_zones_with_the_configured_private_ips(example: Example
     for instance in (first, second):
         assert instance["SourceDestCheck"] is False
         assert instance["MetadataOptions"]["HttpTokens"] == "required"
-        assert instance["MetadataOptions"]["InstanceMetadataTags"] == "enabled"
 
 
 def test_instances_and_elastic_ip_have_the_cluster_tag(example: ExampleCluster) -> None:

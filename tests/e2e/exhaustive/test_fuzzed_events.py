@@ -170,7 +170,7 @@ def test_schema_valid_report_from_tagged_node_is_accepted(detail: dict[str, Any]
     region.handle(envelope(instance, detail))
     if region.telemetry.get_labels("rejected"):
         # The parser adds one rule to the schema: `pending_claims` may name only reported resources.
-        assert set(detail["awaiting"]) - set(detail["resources"]), region.telemetry
+        assert set(detail["pending_claims"]) - set(detail["resources"]), region.telemetry
         return
     cluster_state = region.store.read("web")
     assert cluster_state is not None

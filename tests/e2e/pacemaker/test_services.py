@@ -262,8 +262,8 @@ def test_mode_shows_only_what_an_operator_wants(cluster: OfflineCluster, case: s
 @pytest.mark.parametrize(
     ("app", "history", "expected"),
     [
-        (APP, op_history("app", rc=1), (Failure("app", 2, True, 1700000009, 1700000000.001, 30),)),
-        (APP, "", (Failure("app", 2, False, 1700000009, 0, 30),)),
+        (APP, op_history("app", rc=1), (Failure("app", True, 1700000009, 1700000000.001, 30),)),
+        (APP, "", (Failure("app", False, 1700000009, 0, 30),)),
         (primitive("app", "target-role=Stopped"), op_history("app", rc=1), ()),
     ],
     ids=["failed start", "fail count without a failed operation", "disabled part"],

@@ -194,10 +194,10 @@ def test_two_addresses_move_together_to_separate_private_ips(
     def resource_states(state: str, for_ms: int = 0) -> dict[str, ResourceState]:
         return {resource: ResourceState(state, for_ms) for resource in ("eip", "vip")}
 
-    awaiting = ("eip", "vip")
+    pending_claims = ("eip", "vip")
     local.deliver(
         cluster.claims(
-            "n1", lost=(), resources=resource_states("starting"), pending_claims=awaiting
+            "n1", lost=(), resources=resource_states("starting"), pending_claims=pending_claims
         )
     )
     local.deliver(cluster.stands_by("n2", resources=resource_states("stopped")))
@@ -205,7 +205,7 @@ def test_two_addresses_move_together_to_separate_private_ips(
     local.deliver(cluster.report("n1", resources=resource_states("stopped")))
     local.deliver(
         cluster.claims(
-            "n2", lost=(), resources=resource_states("starting"), pending_claims=awaiting
+            "n2", lost=(), resources=resource_states("starting"), pending_claims=pending_claims
         )
     )
     n2 = cluster.world.nodes["n2"]
@@ -213,7 +213,7 @@ def test_two_addresses_move_together_to_separate_private_ips(
     assert [(m.operation, m.to_private_ip) for m in moves] == [
         (ASSOCIATE, private_ip) for private_ip in n2.private_ips
     ]
-    assert [cluster.world.holder(resource) for resource in awaiting] == ["n2", "n2"]
+    assert [cluster.world.holder(resource) for resource in pending_claims] == ["n2", "n2"]
     terms = [address.term for address in cluster.snapshot.addresses.values()]
     assert terms == [2, 2]
 

@@ -25,7 +25,7 @@ def allocation_id(cluster: Cluster) -> str:
 
 
 def report_start(cluster: Cluster, state: str = "starting", seconds: int = 0) -> str | None:
-    """Wait `seconds`, report a pending or failed start on n2, and return the holder's name."""
+    """Wait `seconds`, report a state of the resource on n2, and return the holder's name."""
     claim = cluster.claims("n2", lost=(), state=state, for_ms=1000 * seconds)
     cluster.local.deliver(claim, seconds + 0.1)
     return cluster.holder

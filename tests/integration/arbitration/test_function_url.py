@@ -47,8 +47,8 @@ def call_url(cluster: Cluster, body: Mapping[str, Any], principal: str) -> dict[
 def send_report(cluster: Cluster, report: NodeReport) -> ClusterStatus:
     """Send a report as the agent does, and return the cluster status from the response."""
     node = next(n for n in cluster.world.nodes.values() if n.instance_id == report.instance_id)
-    aws, zone = cluster.aws, report.availability_zone
-    identity = Identity(node.instance_id, aws.region, zone, aws.account_id, "aws", "amazonaws.com")
+    aws = cluster.aws
+    identity = Identity(node.instance_id, aws.region, aws.account_id, "aws", "amazonaws.com")
     exchange = AwsArbiterClient(
         settings(cluster), identity, Keys(cluster, node.principal), AwsClock()
     )

@@ -86,16 +86,17 @@ def missing_ip_cluster(
 MISSING_IP_MESSAGE = r"does not have the private IP 10\.0\.1\.\d+"
 
 
-def test_switchover_requires_force_when_the_target_lacks_the_private_ip(
-    missing_ip_cluster: Cluster, local: LocalArbiter
+@pytest.mark.parametrize("force", [False, True])
+def test_switchover_is_refused_when_the_target_lacks_the_private_ip(
+    missing_ip_cluster: Cluster, local: LocalArbiter, *, force: bool
 ) -> None:
-    """With `force`, the operator confirms that Pacemaker moves the private IP with the service."""
+    """Otherwise, the service would move without its IP."""
     request = {
         "action": "switchover",
         "cluster": missing_ip_cluster.id,
         "active_node": "n1",
         "target": "n2",
     }
-    with pytest.raises(RefusedError, match=f"n2 {MISSING_IP_MESSAGE}; use `force`"):
-        local.call_api(request)
-    assert local.call_api({**request, "force": True})["outcome"] == "accepted"
+    with pytest.raises(RefusedError, match=MISSING_IP_MESSAGE) as refusal:
+        local.call_api({**request, "force": force})
+    assert "force" not in str(refusal.value)

@@ -58,7 +58,7 @@ def test_second_call_succeeds_when_the_node_clock_is_an_hour_off(
         lambda url, _connect, _read, *rest: HttpConnection(url, 30, 30, *rest),
     )
     shift_clock_of_this_thread(monkeypatch, offset_seconds)
-    identity = Identity(N1, aws.region, f"{aws.region}a", aws.account_id, "aws", "amazonaws.com")
+    identity = Identity(N1, aws.region, aws.account_id, "aws", "amazonaws.com")
     client = AwsArbiterClient(settings, identity, provider, AwsClock())
     calls: dict[str, Callable[[], object]] = {
         "events": lambda: client.put_event(node_report(1)),

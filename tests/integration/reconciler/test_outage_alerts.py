@@ -196,7 +196,7 @@ def test_instance_that_only_claims_to_have_joined_cannot_prevent_an_alert(
 ) -> None:
     cluster = new_cluster(nodes=3)
     n1, n2, n3 = map(cluster.instance, ("n1", "n2", "n3"))
-    pair = PacemakerStatus("online", "n1", True, "two_node", ("n1", "n2"))
+    pair = PacemakerStatus("online", True, "two_node", ("n1", "n2"))
     local.deliver(cluster.claims("n1", lost=(), pacemaker=pair))
     local.deliver(cluster.stands_by("n2", peers=(n1,), pacemaker=pair))
     local.deliver(cluster.runs("n1", peers=(n2,), pacemaker=pair))

@@ -235,8 +235,8 @@ def test_stack_with_overlay_ips_disabled_logs_that_and_still_moves_elastic_ips(
 
     def with_both_resources(report: NodeReport) -> NodeReport:
         state = report.resources["eip"]
-        awaiting = ("eip", "vip") if report.pending_claims else ()
-        return replace(report, resources={"eip": state, "vip": state}, pending_claims=awaiting)
+        claims = ("eip", "vip") if report.pending_claims else ()
+        return replace(report, resources={"eip": state, "vip": state}, pending_claims=claims)
 
     routing.deliver(with_both_resources(cluster.stands_by("n2")))
     routing.deliver(with_both_resources(cluster.claims("n1", lost=())))
@@ -291,9 +291,9 @@ def test_deleted_routes_are_restored_by_one_reconciler_run(
     cluster = new_cluster(resources=(), overlays=vips)
 
     def with_all_resources(report: NodeReport) -> NodeReport:
-        awaiting = tuple(vips) if report.pending_claims else ()
+        claims = tuple(vips) if report.pending_claims else ()
         resources = dict.fromkeys(vips, report.resources["eip"])
-        return replace(report, resources=resources, pending_claims=awaiting)
+        return replace(report, resources=resources, pending_claims=claims)
 
     routing.deliver(with_all_resources(cluster.stands_by("n2")))
     routing.deliver(with_all_resources(cluster.claims("n1", lost=())))

@@ -133,7 +133,6 @@ STATE_ITEM: dict[str, Any] = {
             "resume_count": 1,
             "throttled": True,
             "target_stopped": True,
-            "consecutive_failovers": 2,
             "false_drift_count": 1,
             "split_brain_claimant": "i-3",
             "fallback_moves": {"i-1": 4_000},

@@ -32,7 +32,6 @@ DIAGNOSTICS = {
     "cloudwatch:DescribeAlarms",
     "cloudwatch:ListDashboards",
     "ec2:DescribeAvailabilityZones",
-    "lambda:GetAccountSettings",
 }
 """The account-wide reads that an operator needs after an alarm."""
 DESCRIBE = {"ec2:DescribeAddresses", "ec2:DescribeInstances"}

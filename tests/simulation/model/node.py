@@ -133,7 +133,7 @@ class Node:
         if self.agent or self.agent_outages or not self.is_powered or self.host.is_frozen:
             return
         self.process = clock.Process(self.process.name, self.process.clock_offset)
-        identity = Identity(self.instance_id, REGION, f"{REGION}a", ACCOUNT, "aws")
+        identity = Identity(self.instance_id, REGION, ACCOUNT, "aws")
         incarnation = int(self.loop.now + clock.EPOCH_SECONDS)
         storage = FileStorage(self.settings, self.instance_id)
         saved = storage.load() if self.settings.has_fallback else SavedState()
@@ -176,8 +176,6 @@ class Node:
 
 class FakeMetadataService:
     """The instance metadata service, which is reachable even if the other services are not."""
-
-    server_date = ""
 
     def __init__(self, node: Node) -> None:
         self._node = node

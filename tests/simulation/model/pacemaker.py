@@ -463,7 +463,7 @@ class Pacemaker:
             host.states[part] = "started" if state == "starting" else "stopped"
             if state == "starting" and host.broken_starts and part == self.options.parts[-1]:
                 host.states[part] = "failed"
-                self._record_failure(host, Failure(part, 1_000_000, is_start=True))
+                self._record_failure(host, Failure(part, is_start=True))
             self._log(f"{host.name}: {part} is {host.states[part]}")
             host.alert.set()
 
@@ -474,9 +474,9 @@ class Pacemaker:
 
     def _monitor(self, host: Host) -> None:
         for part in [part for part, state in host.states.items() if state == "crashed"]:
-            earlier = host.failures.get(part, Failure(part, 0))
+            earlier = host.failures.get(part, Failure(part))
             host.states[part] = "failed"
-            self._record_failure(host, earlier._replace(fail_count=earlier.fail_count + 1))
+            self._record_failure(host, earlier)
         host.alert.set()
 
     def _record_failure(self, host: Host, failure: Failure) -> None:

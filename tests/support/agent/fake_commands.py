@@ -1,4 +1,4 @@
-"""Replaces or hides the commands that the agent finds on PATH."""
+"""Replaces the commands that the agent finds on PATH."""
 
 from __future__ import annotations
 
@@ -14,7 +14,6 @@ class FakeCommands:
 
     def __init__(self, parent: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self._directory = Path(tempfile.mkdtemp(prefix="bin-", dir=parent))
-        self._monkeypatch = monkeypatch
         monkeypatch.setenv("PATH", str(self._directory), prepend=os.pathsep)
 
     def install(self, name: str, script: str) -> None:
@@ -22,19 +21,3 @@ class FakeCommands:
         path = self._directory / name
         path.write_text(f"#!/bin/sh\n{script}\n")
         path.chmod(0o755)
-
-    def hide(self, name: str) -> None:
-        """Remove the command `name` from PATH, even if it is installed on this machine."""
-        (self._directory / name).unlink(missing_ok=True)
-        directories = [self._mirror_without(name, Path(entry)) for entry in os.get_exec_path()]
-        self._monkeypatch.setenv("PATH", os.pathsep.join(map(str, directories)))
-
-    def _mirror_without(self, name: str, directory: Path) -> Path:
-        """Return a directory that has every command of `directory` except `name`."""
-        if not os.access(directory / name, os.F_OK):
-            return directory
-        links = Path(tempfile.mkdtemp(dir=self._directory))
-        for command in directory.iterdir():
-            if command.name != name:
-                (links / command.name).symlink_to(command)
-        return links

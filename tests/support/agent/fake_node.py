@@ -399,17 +399,13 @@ def build_client_settings(node: FakeNode) -> Settings:
 
 def build_arbiter_client(node: FakeNode) -> AwsArbiterClient:
     """Return a client in this process that calls the node's fake services."""
-    identity = Identity(ME, "eu-central-1", "eu-central-1a", "123456789012", "aws")
+    identity = Identity(ME, "eu-central-1", "123456789012", "aws")
     credentials = CredentialCache(ImdsClient(node.url), KEYS)
     return AwsArbiterClient(build_client_settings(node), identity, credentials, AwsClock())
 
 
 def build_report() -> NodeReport:
     """Return a minimal report of the fake node."""
-    pacemaker = PacemakerStatus(
-        "online", "n1", quorate=True, quorum_mode="two_node", members=("n1",)
-    )
+    pacemaker = PacemakerStatus("online", quorate=True, quorum_mode="two_node", members=("n1",))
     resources = {"eip": ResourceState("stopped", 0)}
-    return NodeReport(
-        "c", "n1", ME, "eu-central-1a", "0.0.0", 1, 0, 0, 10_000, pacemaker, resources=resources
-    )
+    return NodeReport("c", "n1", ME, "0.0.0", 1, 0, 10_000, pacemaker, resources=resources)

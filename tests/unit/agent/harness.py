@@ -114,6 +114,7 @@ class Node:
         self.errors: dict[Task | str, Exception] = {}
         self.delays: dict[Task | str, float] = {}
         self.reports: list[NodeReport] = []
+        self.reported_at: dict[tuple[int, int], float] = {}
         self.changes: list[Change] = []
         self.calls: dict[Task | str, list[float]] = defaultdict(list)
         self._running: set[object] = set()
@@ -123,7 +124,7 @@ class Node:
 
     def restart(self) -> None:
         """Replace the agent with a new one, which knows only the saved state."""
-        identity = Identity(N1, "eu-central-1", "eu-central-1a", "123456789012", "aws")
+        identity = Identity(N1, "eu-central-1", "123456789012", "aws")
         snapshot = Snapshot(self.settings, identity, int(self.now), Cluster("n1"))
         snapshot = replace(snapshot, status=self.disk.status, saved=self.disk)
         fake: Any = self
@@ -163,6 +164,7 @@ class Node:
             errors = [f"{each.json_path}: {each.message}" for each in _SCHEMA.iter_errors(detail)]
             assert not errors, errors
         self.reports.append(parse_report(detail))
+        self.reported_at[self.report.incarnation, self.report.seq] = self.now
 
     @property
     def snapshot(self) -> Snapshot:

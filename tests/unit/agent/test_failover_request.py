@@ -11,7 +11,7 @@ from eip_agent.snapshot import Task
 from tests.unit.agent.harness import N1, N2, Node
 
 BEGIN, END, CLEAR = BeginMove("r1", "eip"), EndMove("r1"), ClearObstacles("r1", "eip")
-FAILED_START = {"n1": (Failure("app", 1, is_start=True),)}
+FAILED_START = {"n1": (Failure("app", is_start=True),)}
 
 
 def get_progress(node: Node) -> str:
@@ -68,7 +68,7 @@ def test_failed_start_fails_the_request_immediately_and_is_not_retried(moving: N
 
 @pytest.mark.parametrize(
     ("failures", "reason"),
-    [((), "Pacemaker does not run eip on n1"), ((Failure("app", 1),), "app failed on n1")],
+    [((), "Pacemaker does not run eip on n1"), ((Failure("app"),), "app failed on n1")],
 )
 def test_request_fails_if_pacemaker_is_idle_for_15_seconds_without_the_service(
     moving: Node, failures: tuple[Failure, ...], reason: str

@@ -67,7 +67,7 @@ def test_added_resource_does_not_hide_that_another_resource_is_stopped() -> None
 def test_added_resource_does_not_hide_a_crash_loop() -> None:
     node = Node("n1").run(1)
     for _ in range(2):
-        failure = Failure("app", 1, failed_at=node.time(), monitor_seconds=30)
+        failure = Failure("app", failed_at=node.time(), monitor_seconds=30)
         node.set_service(failures={"n1": (failure,)})
         poll(node, backup="stopped", app="starting")
         instance = poll(node, app="running", backup="stopped")

@@ -21,7 +21,7 @@ def crash(
     node: Node, interval: float, active: str = "n1", *, part: str = "app", start_seconds: float = 1
 ) -> None:
     """Let a part fail and start again. The fail count stays at 1, as if it kept expiring."""
-    failure = Failure(part, 1, failed_at=node.time(), monitor_seconds=interval)
+    failure = Failure(part, failed_at=node.time(), monitor_seconds=interval)
     node.set_service(failures={active: (failure,)})
     node.place(**{active: "started"}, app="starting")
     node.run(start_seconds)
@@ -98,7 +98,7 @@ def test_failures_of_different_resources_are_no_crash_loop() -> None:
 
 def test_failures_without_a_run_in_between_are_no_crash_loop() -> None:
     node = Node("n1").run(1)
-    node.set_service(failures={"n1": (Failure("app", 1, False, node.time(), 0, 30),)})
+    node.set_service(failures={"n1": (Failure("app", False, node.time(), 0, 30),)})
     node.place(n1="started", app="failed")
     crash(node.run(5), 30)
     assert get_state(node) == "restarted"
@@ -106,7 +106,7 @@ def test_failures_without_a_run_in_between_are_no_crash_loop() -> None:
 
 def test_failure_counts_once_if_its_time_appears_after_its_count() -> None:
     node = Node("n1").run(1)
-    node.set_service(failures={"n1": (Failure("app", 1, monitor_seconds=30),)})
+    node.set_service(failures={"n1": (Failure("app", monitor_seconds=30),)})
     crash(node.run(1), 30)
     assert get_state(node) == "restarted"
 
@@ -139,7 +139,7 @@ def test_failure_that_is_first_seen_after_failed_polls_continues_the_crash_loop(
 def test_observed_recovery_does_not_depend_on_the_clock_of_a_peer(skew_seconds: int) -> None:
     node = Node("n2").run(1)
     at = node.time() + skew_seconds
-    node.set_service(failures={"n2": (Failure("app", 1, False, at, at, 60),)})
+    node.set_service(failures={"n2": (Failure("app", False, at, at, 60),)})
     assert get_state(node.run(61), "n2") == "restarted"
     assert get_state(node.run(SLACK_SECONDS), "n2") == "running"
 
@@ -148,7 +148,7 @@ def test_observed_recovery_does_not_depend_on_the_clock_of_a_peer(skew_seconds: 
 def test_new_agent_ignores_an_old_failure(interval: int) -> None:
     node = Node("n1")
     at = node.time() - interval - MONITOR_MARGIN_SECONDS
-    node.set_service(failures={"n1": (Failure("app", 50, False, at, at, interval),)})
+    node.set_service(failures={"n1": (Failure("app", False, at, at, interval),)})
     assert get_state(node.run(0)) == "running"
     assert node.resource.failed_resource == "app"
 
@@ -157,7 +157,7 @@ def test_new_agent_ignores_an_old_failure(interval: int) -> None:
 def test_new_agent_waits_for_the_rest_of_the_interval_after_a_slow_start(interval: int) -> None:
     node = Node("n1")
     failed_at, started_at = node.time() - 1000, node.time() - interval / 2
-    node.set_service(failures={"n1": (Failure("app", 50, False, failed_at, started_at, interval),)})
+    node.set_service(failures={"n1": (Failure("app", False, failed_at, started_at, interval),)})
     assert get_state(node.run(interval / 2)) == "restarted"
     assert get_state(node.run(SLACK_SECONDS)) == "running"
 
@@ -174,7 +174,7 @@ def test_failover_ends_a_crash_loop_but_the_new_node_must_pass_a_monitor() -> No
 def test_crashes_that_follow_the_service_from_node_to_node_are_a_crash_loop() -> None:
     node, states = Node("n1").run(1), []
     for failed, started in (("n1", "n2"), ("n2", "n1"), ("n1", "n2")):
-        node.set_service(failures={failed: (Failure("app", 1, False, node.time(), 0, 30),)})
+        node.set_service(failures={failed: (Failure("app", False, node.time(), 0, 30),)})
         node.place(**{started: "started"})
         states.append(get_state(node.run(30), started))
     assert states == ["restarted", "crashing", "crashing"]
@@ -183,7 +183,7 @@ def test_crashes_that_follow_the_service_from_node_to_node_are_a_crash_loop() ->
 def test_refused_promotion_does_not_put_the_previous_primary_in_doubt() -> None:
     node = Node("n1").run(1)
     node.place()
-    node.run(1).set_service(failures={"n2": (Failure("app", 1, True, node.time(), 0, 75),)})
+    node.run(1).set_service(failures={"n2": (Failure("app", True, node.time(), 0, 75),)})
     node.run(11).place(n1="started")
     assert get_state(node.run(0)) == "running"
 
@@ -191,7 +191,7 @@ def test_refused_promotion_does_not_put_the_previous_primary_in_doubt() -> None:
 def test_failures_of_a_replica_do_not_affect_the_active_node() -> None:
     node = Node("n1").run(1)
     for _ in range(3):
-        node.set_service(failures={"n2": (Failure("app", 1, False, node.time(), 0, 30),)})
+        node.set_service(failures={"n2": (Failure("app", False, node.time(), 0, 30),)})
         assert get_state(node.run(11)) == "running"
     node.run(30 + SLACK_SECONDS).place(n2="started")
     assert get_state(node.run(0), "n2") == "running"
@@ -199,7 +199,7 @@ def test_failures_of_a_replica_do_not_affect_the_active_node() -> None:
 
 def test_failure_of_a_replica_does_not_end_the_crash_loop_of_the_active_node() -> None:
     node = start_crash_loop(60)
-    node.set_service(failures={"n2": (Failure("app", 1, False, node.time(), 0, 60),)})
+    node.set_service(failures={"n2": (Failure("app", False, node.time(), 0, 60),)})
     assert get_state(node.run(11)) == "crashing"
 
 

@@ -71,7 +71,7 @@ def test_report_is_valid_whatever_a_resource_is_called(name: str) -> None:
         parts=("eip", name),
         resource_states={"n1": "started"},
         instances={"n1": ServiceInstance("n1", "failed", name)},
-        failures={"n1": (Failure(name, 1, is_start=True),)},
+        failures={"n1": (Failure(name, is_start=True),)},
     )
     node.run(20)
     assert node.report.request

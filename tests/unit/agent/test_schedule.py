@@ -72,7 +72,8 @@ def test_lasting_fault_makes_no_task_spin_or_starve(fault: str) -> None:
     assert node.now - max(node.snapshot.status_read_at, *node.calls[Task.DYNAMODB], 0) <= 5
     assert all(4 <= count <= 81 for count in counts.values()), counts
     for earlier, later in pairwise(node.reports):
-        assert later.observed_at_ms - earlier.observed_at_ms <= earlier.next_report_within_ms + 1
+        start, end = (node.reported_at[each.incarnation, each.seq] for each in (earlier, later))
+        assert (end - start) * 1000 <= earlier.next_report_within_ms + 1
 
 
 def test_claim_slows_down_after_30_seconds_and_speeds_up_when_a_peer_is_lost() -> None:

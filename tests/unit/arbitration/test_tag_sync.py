@@ -17,7 +17,7 @@ N1 = replace(builders.node(1, None), private_ips=("10.0.0.11", "10.0.0.12", "10.
 
 def entry(resource: str, allocation: int, index: int = 0, **changes: object) -> Address:
     """Return a registered address that is granted to n1."""
-    grant = {"holder": N1.instance_id, "term": 10 + allocation, "rule": "R040"}
+    grant = {"holder": N1.instance_id, "term": 10 + allocation, "rule": "R050"}
     address = tag(resource, allocation, index)
     return replace(address, **{**grant, **changes})  # type: ignore[arg-type]
 
@@ -107,7 +107,7 @@ def overlay(resource: str, tables: str, destination: str = "10.99.0.10") -> Addr
     return Address(resource, overlay_ip, destination)
 
 
-GRANTED_OVERLAY = replace(overlay("vip", "rtb-1,rtb-2"), holder=N1.instance_id, term=3, rule="R040")
+GRANTED_OVERLAY = replace(overlay("vip", "rtb-1,rtb-2"), holder=N1.instance_id, term=3, rule="R050")
 
 
 @pytest.mark.parametrize("tables", ["rtb-1", "rtb-1,rtb-2,rtb-3"])
@@ -140,13 +140,13 @@ def test_untagged_address_stays_and_address_tagged_for_another_cluster_is_remove
     assert plan_sync(before, ()).addresses == before.addresses
     plan = plan_sync(before, (), elsewhere=("eipalloc-2",))
     assert plan.addresses == {"eip": entry("eip", 1)}
-    assert list_change_kinds(plan) == ["left"]
+    assert list_change_kinds(plan) == ["removed"]
 
 
 def test_resource_name_is_free_once_its_address_is_tagged_for_another_cluster() -> None:
     plan = plan_sync(state(entry("eip", 1)), (tag("eip", 2),), elsewhere=("eipalloc-1",))
     assert plan.addresses == {"eip": replace(tag("eip", 2), term=11)}
-    assert list_change_kinds(plan) == ["left", "added"]
+    assert list_change_kinds(plan) == ["removed", "added"]
 
 
 @pytest.mark.parametrize(

@@ -59,7 +59,7 @@ def test_schema_rejects_each_report_body_that_the_parser_rejects(path: Path) -> 
     detail = sample["event"].get("detail")
     in_envelope = sample["reason"] == "identity" or path.stem == "other-detail-type"
     # JSON Schema cannot compare two properties, so only the parser rejects that sample.
-    if in_envelope or path.stem == "awaiting-unlisted-resource":
+    if in_envelope or path.stem == "pending-claim-of-unlisted-resource":
         return
     # JSON Schema distinguishes 1 from true, so the parser must distinguish them too.
     assert not VALIDATOR.is_valid(detail)
@@ -130,7 +130,7 @@ def test_parser_and_schema_agree_on_any_value_of_any_property(field: str, value:
         accepted = False
     else:
         accepted = True
-    is_cross_checked = field in {"awaiting", "resources"}
+    is_cross_checked = field in {"pending_claims", "resources"}
     if is_cross_checked and VALIDATOR.is_valid(detail):
         return
     # JSON Schema accepts a whole float as an integer, but the parser is stricter.

@@ -63,15 +63,3 @@ def test_read_set_of_a_grant_includes_the_holder_and_the_claimant() -> None:
     decision = get_decision(snapshot(silent_node(silent_ms=9_000), claiming()))
     assert isinstance(decision, Grant)
     assert {version.instance_id for version in decision.read_set} == {N1, N2}
-
-
-@pytest.mark.parametrize(
-    ("change", "minutes", "count"),
-    [(grant(), 59, 6), (grant(), 60, 1), (grant("R020"), 1, 0), (grant("R080", N1), 1, 0)],
-    ids=["within an hour", "after an hour", "failover request", "drift"],
-)
-def test_consecutive_failover_count_increases_only_for_automatic_failover_within_an_hour(
-    change: Grant, minutes: int, count: int
-) -> None:
-    before = address(consecutive_failovers=5, granted_at_ms=NOW - 60_000 * minutes)
-    assert apply_change(before, change, POLICY, NOW).consecutive_failovers == count

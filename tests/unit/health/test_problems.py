@@ -196,7 +196,7 @@ SERVED = {
             replace(n1(), private_ips=("10.0.0.1", "10.0.0.50")), n2(),
             at={"floating_ip": ElasticIp("eipalloc-1", 1)},
         ),
-        NO_STANDBY, "no", "has no private address number 1",
+        NO_STANDBY, "no", "has no private IP at index 1",
     ),
     "standby node with its own Elastic IP": (
         assess(n1(), replace(n2(), own_elastic_ips={"10.0.1.10": "198.51.100.7"})),
@@ -434,8 +434,8 @@ def test_quoted_text_cannot_form_a_link_mention_or_command_or_escape_its_quotes(
     assert not re.search(r'[<>"“”`\\]|://|\w\.[a-z]{2}|\]\(|(?<!\w)@\w|eip-arbiter |&#?\w+;', inner)
 
 
-@pytest.mark.parametrize("text", ["/data is full", "[/data] is 99.5 % full", "unit nginx.service"])
-def test_ordinary_health_check_output_is_quoted_unchanged(text: str) -> None:
+@pytest.mark.parametrize("text", ["/data is full", "[/data] is 99.5 % full"])
+def test_ordinary_text_is_quoted_unchanged(text: str) -> None:
     assert quote_untrusted(text) == f"“{text}”"
 
 

@@ -73,7 +73,7 @@ def generate(rng: random.Random, schema: Any, path: FieldPath, target: FieldPath
         return rng.choice(schema.get("enum") or [schema["const"]])
     if "string" in schema["type"]:
         names = MEANINGFUL_STRINGS.get(path[-1], ("n1", "n2"))
-        options = ("eip" if path[0] == "awaiting" else rng.choice(names), N2, "203.0.113.3")
+        options = ("eip" if path[0] == "pending_claims" else rng.choice(names), N2, "203.0.113.3")
         return next(text for text in options if re.match(schema.get("pattern", ""), text))
     if "integer" in schema["type"]:
         return min(20_000, schema["maximum"])

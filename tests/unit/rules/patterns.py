@@ -185,17 +185,15 @@ class PatternRunner:
         self._seq += 1
         known = pattern.state != "missing"
         pacemaker_status = PacemakerStatus(
-            pattern.pacemaker, None, pattern.quorate, pattern.quorum_mode, pattern.members
+            pattern.pacemaker, pattern.quorate, pattern.quorum_mode, pattern.members
         )
         report = NodeReport(
             "web",
             name,
             IDS[name],
-            "zone",
             "0.5.0",
             5,
             self._seq,
-            0,
             pattern.within_ms,
             pacemaker_status,
             tuple(Suspect(peer, for_ms) for peer in pattern.suspects),

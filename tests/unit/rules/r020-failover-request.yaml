@@ -72,7 +72,7 @@
   message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
 
 - name: request-target-is-ineligible
-  description: A request for a node that lacks the private IP requires force.
+  description: A request ends if its target lacks the private IP.
   extends: request-waits-for-pacemaker
   changes: {nodes.n2.lacks_private_ip: true}
   expect: {rule: R020, kind: update}

@@ -2,7 +2,7 @@
   description: The arbiter is calling EC2 to move the address to n2, and the deadline is in 1 ms.
   nodes:
     n1: {received: 9 s ago, resources: {eip: started for 60 s}}
-    n2: {next_within: 500 ms, resources: {eip: starting for 4 s}, awaiting: [eip], lost: {n1: 8 s},
+    n2: {next_within: 500 ms, resources: {eip: starting for 4 s}, pending_claims: [eip], lost: {n1: 8 s},
          challenging_for: 8 s}
   addresses: {eip: {holder: n2, term: 8, phase: moving, granted: 9 s ago, deadline: in 1 ms}}
   expect: {rule: R030, kind: keep}
@@ -31,9 +31,9 @@
     n2 received the grant and died before the move finished. An unfinished move must not tie the
     address to a dead node, so the claim of n1 wins.
   nodes:
-    n1: {next_within: 500 ms, resources: {eip: starting for 4 s}, awaiting: [eip], lost: {n2: 9 s},
+    n1: {next_within: 500 ms, resources: {eip: starting for 4 s}, pending_claims: [eip], lost: {n2: 9 s},
          challenging_for: 9 s}
-    n2: {received: 12 s ago, resources: {eip: starting for 1 s}, awaiting: [eip]}
+    n2: {received: 12 s ago, resources: {eip: starting for 1 s}, pending_claims: [eip]}
   addresses: {eip: {holder: n2, term: 8, phase: moving, granted: 12 s ago, deadline: 2 s ago}}
   expect: {rule: R070, kind: grant, to: n1}
   message: "n1 gets 203.0.113.10 (eip): n2 stopped reporting (9.0 s)"
@@ -107,7 +107,7 @@
     The arbiter was down for ten minutes, during which n2 died and n1 took the IP. The first report
     of n1 has just arrived.
   nodes:
-    n1: {next_within: 1 s, resources: {eip: started for 300 s}, awaiting: [eip], lost: {n2: 300 s},
+    n1: {next_within: 1 s, resources: {eip: started for 300 s}, pending_claims: [eip], lost: {n2: 300 s},
          challenging_for: 100 ms, public_ips: [203.0.113.10]}
     n2: {received: 595 s ago, resources: {eip: started for 1 s}}
   addresses:

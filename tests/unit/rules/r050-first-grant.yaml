@@ -1,7 +1,7 @@
 - name: first-start-of-the-cluster
   description: The address has never had a holder, and Pacemaker starts the service on n1.
   nodes:
-    n1: {next_within: 500 ms, resources: {eip: starting for 300 ms}, awaiting: [eip]}
+    n1: {next_within: 500 ms, resources: {eip: starting for 300 ms}, pending_claims: [eip]}
     n2: {}
   addresses: {eip: {holder: none, term: 0}}
   expect: {rule: R050, kind: grant, to: n1}
@@ -56,10 +56,10 @@
   description: n3 is partitioned from n1 and n2. The partition with quorum gets the address.
   nodes:
     n1: {members: [n1, n2], next_within: 500 ms, resources: {eip: starting for 100 ms},
-         awaiting: [eip], lost: {n3: 3 s}, challenging_for: 3 s}
+         pending_claims: [eip], lost: {n3: 3 s}, challenging_for: 3 s}
     n2: {members: [n1, n2], lost: {n3: 3 s}, challenging_for: 3 s}
     n3: {members: [n3], quorate: false, next_within: 500 ms, resources: {eip: starting for 900 ms},
-         awaiting: [eip], lost: {n1: 3 s, n2: 3 s}, challenging_for: 3 s}
+         pending_claims: [eip], lost: {n1: 3 s, n2: 3 s}, challenging_for: 3 s}
   addresses: {eip: {holder: none, term: 0}}
   expect: {rule: R050, kind: grant, to: n1}
   message: "n1 gets 203.0.113.10 (eip): it had no active node"
@@ -67,8 +67,8 @@
 - name: earliest-of-equal-claimants
   description: Two nodes claim. The one that began first gets the address.
   nodes:
-    n1: {next_within: 500 ms, resources: {eip: starting for 900 ms}, awaiting: [eip]}
-    n2: {next_within: 500 ms, resources: {eip: starting for 100 ms}, awaiting: [eip]}
+    n1: {next_within: 500 ms, resources: {eip: starting for 900 ms}, pending_claims: [eip]}
+    n2: {next_within: 500 ms, resources: {eip: starting for 100 ms}, pending_claims: [eip]}
   addresses: {eip: {holder: none, term: 0}}
   expect: {rule: R050, kind: grant, to: n1}
   message: "n1 gets 203.0.113.10 (eip): it had no active node"
@@ -85,7 +85,7 @@
     The resource is a promotable clone, and the agent reports the promoted role as started. The
     clone was promoted long before the address was tagged.
   nodes:
-    n1: {resources: {pgsql-clone: started for 2 h}, awaiting: [pgsql-clone], next_within: 500 ms}
+    n1: {resources: {pgsql-clone: started for 2 h}, pending_claims: [pgsql-clone], next_within: 500 ms}
     n2: {resources: {pgsql-clone: stopped for 2 h}}
   addresses: {pgsql-clone: {holder: none, term: 0}}
   expect: {rule: R050, kind: grant, to: n1}
@@ -97,7 +97,7 @@
   address: vip
   nodes:
     n1: {resources: {eip: started for 60 s, vip: stopped for 60 s}}
-    n2: {resources: {eip: stopped for 60 s, vip: starting for 200 ms}, awaiting: [vip],
+    n2: {resources: {eip: stopped for 60 s, vip: starting for 200 ms}, pending_claims: [vip],
          next_within: 500 ms}
   addresses: {eip: {holder: n1}, vip: {holder: none, term: 3}}
   expect: {rule: R050, kind: grant, to: n2}
@@ -120,12 +120,12 @@
   changes: {addresses.eip.private_ip_index: 2}
   near_miss_of: R050
   expect: {rule: R999, kind: keep}
-  message: "no node keeps 203.0.113.10 (eip): the node that claims it has no private address number 2"
+  message: "no node keeps 203.0.113.10 (eip): the node that claims it has no private IP at index 2"
 
 - name: running-service-claims-an-ip-without-a-holder
-  description: If the IP has no holder, a node that runs the service need not be waiting for it.
+  description: If the IP has no holder, a node that runs the service need not list a pending claim.
   extends: first-start-of-the-cluster
-  changes: {nodes.n1.resources.eip: started for 60 s, nodes.n1.awaiting: []}
+  changes: {nodes.n1.resources.eip: started for 60 s, nodes.n1.pending_claims: []}
   expect: {rule: R050, kind: grant, to: n1}
   message: "n1 gets 203.0.113.10 (eip): it had no active node"
 

@@ -4,7 +4,7 @@
     arrives before any node detects the loss.
   nodes:
     n1: {received: 1 s ago, resources: {eip: started for 60 s}, ec2: {state: stopping}}
-    n2: {next_within: 500 ms, resources: {eip: starting for 100 ms}, awaiting: [eip]}
+    n2: {next_within: 500 ms, resources: {eip: starting for 100 ms}, pending_claims: [eip]}
   addresses: {eip: {holder: n1}}
   expect: {rule: R060, kind: grant, to: n2}
   message: "n2 gets 203.0.113.10 (eip): EC2 reports that n1 is stopping"
@@ -53,7 +53,7 @@
           ec2: {state: terminated, received: 190 s ago}}
     n2: {}
     new: {name: n1, instance: 9, next_within: 500 ms, resources: {eip: starting for 400 ms},
-          awaiting: [eip]}
+          pending_claims: [eip]}
   addresses: {eip: {holder: old}}
   expect: {rule: R060, kind: grant, to: new}
   message: "n1 gets 203.0.113.10 (eip): EC2 reports that n1 is terminated"

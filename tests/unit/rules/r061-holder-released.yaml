@@ -2,7 +2,7 @@
   description: Pacemaker has stopped the service on n1 and is starting it on n2.
   nodes:
     n1: {resources: {eip: stopped for 200 ms}}
-    n2: {next_within: 500 ms, resources: {eip: starting for 100 ms}, awaiting: [eip]}
+    n2: {next_within: 500 ms, resources: {eip: starting for 100 ms}, pending_claims: [eip]}
   addresses: {eip: {holder: n1}}
   expect: {rule: R061, kind: grant, to: n2}
   message: "n2 gets 203.0.113.10 (eip): n1 is not running the resource"
@@ -28,7 +28,7 @@
   description: The cluster software was shut down on n1.
   nodes:
     n1: {resources: {eip: started for 60 s}, pacemaker: offline}
-    n2: {next_within: 500 ms, resources: {eip: starting for 100 ms}, awaiting: [eip]}
+    n2: {next_within: 500 ms, resources: {eip: starting for 100 ms}, pending_claims: [eip]}
   addresses: {eip: {holder: n1}}
   expect: {rule: R061, kind: grant, to: n2}
   message: "n2 gets 203.0.113.10 (eip): n1 is not running Corosync"
@@ -64,7 +64,7 @@
   nodes:
     n1: {resources: {eip: stopped for 200 ms, vip: started for 60 s}}
     n2: {next_within: 500 ms, resources: {eip: starting for 100 ms, vip: stopped for 60 s},
-         awaiting: [eip]}
+         pending_claims: [eip]}
   addresses: {eip: {holder: n1}, vip: {holder: n1, term: 3}}
   expect: {rule: R061, kind: grant, to: n2}
   message: "n2 gets 203.0.113.10 (eip): n1 is not running the resource"

@@ -5,7 +5,7 @@
   nodes:
     n1: {next_within: 1 s, resources: {eip: started for 60 s}, lost: {n2: 9 s},
          challenging_for: 9 s, fencing: {n2: failed}}
-    n2: {next_within: 250 ms, resources: {eip: starting for 500 ms}, awaiting: [eip],
+    n2: {next_within: 250 ms, resources: {eip: starting for 500 ms}, pending_claims: [eip],
          lost: {n1: 9 s}, challenging_for: 9 s, fencing: {n1: down}}
   addresses: {eip: {holder: n1}}
   expect: {rule: R063, kind: grant, to: n2}
@@ -25,7 +25,7 @@
   changes: {nodes.n1.fencing.n2: down}
   near_miss_of: R063
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: claimant-has-not-fenced-the-holder-yet
   description: The holder is unclean, but not fenced.
@@ -33,7 +33,7 @@
   changes: {nodes.n2.fencing.n1: pending}
   near_miss_of: R063
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: holder-does-not-try-to-fence-the-claimant
   description: The cluster has no fencing, so the report of n2 is false.
@@ -41,26 +41,26 @@
   changes: {nodes.n1.fencing: {}}
   near_miss_of: R063
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: member-falsely-reports-a-fenced-holder
   description: The holder still reaches n2, so the report of n2 is false.
   extends: fenced-holder-keeps-reporting
   changes: {nodes.n1.fencing: {}, nodes.n1.lost: {}}
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: joining-instance-reports-a-fenced-holder
   description: Any instance can report the name of the node that the holder is fencing.
   extends: fenced-holder-keeps-reporting
   changes: {confirmed: [n1], joining: [n2]}
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: request-target-awaits-fencing
   description: An operator has requested n1, and each node is still trying to fence the other.
   nodes:
-    n1: {next_within: 250 ms, resources: {eip: started for 60 s}, awaiting: [eip],
+    n1: {next_within: 250 ms, resources: {eip: started for 60 s}, pending_claims: [eip],
          lost: {n2: 9 s}, challenging_for: 9 s, fencing: {n2: failed}}
     n2: {next_within: 1 s, resources: {eip: started for 8 s}, lost: {n1: 9 s},
          challenging_for: 9 s, fencing: {n1: pending}}
@@ -74,4 +74,4 @@
   changes: {nodes.n2.fencing.n1: down}
   near_miss_of: R020
   expect: {rule: R072, kind: update}
-  message: "n2 keeps 203.0.113.10 (eip): it is still reporting, so n1's claim is a split-brain and is refused"
+  message: "n2 keeps 203.0.113.10 (eip): it is still reporting, although n1 runs the service too (split-brain)"

@@ -5,7 +5,7 @@
   nodes:
     n1: {next_within: 1 s, resources: {eip: started for 60 s}, lost: {n2: 30 s},
          challenging_for: 30 s, service: failed, service_down_for: 15 s}
-    n2: {next_within: 1 s, resources: {eip: started for 25 s}, awaiting: [eip],
+    n2: {next_within: 1 s, resources: {eip: started for 25 s}, pending_claims: [eip],
          lost: {n1: 30 s}, challenging_for: 30 s, service: running, service_down_for: 0 s}
   addresses: {eip: {holder: n1}}
   expect: {rule: R064, kind: grant, to: n2}
@@ -31,7 +31,7 @@
   changes: {nodes.n1.service_down_for: 14999 ms}
   near_miss_of: R064
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: service-is-down-in-both-partitions
   description: A move would not help, and the same rule would move the IP back.
@@ -39,14 +39,14 @@
   changes: {nodes.n2.service: stopped}
   near_miss_of: R064
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: joining-instance-reports-a-running-service
   description: Any instance can send such a report.
   extends: service-is-down-behind-the-followed-resource
   changes: {confirmed: [n1], joining: [n2]}
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: survivor-lacks-a-part-of-the-service
   description: >-
@@ -62,7 +62,7 @@
   extends: service-is-down-behind-the-followed-resource
   changes: {nodes.n1.fencing: {n2: down}}
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: quorate-node-whose-service-is-down-claims-the-ip-back
   description: The IP must not alternate between this rule and R071.
@@ -70,4 +70,4 @@
   changes: {nodes.n1.quorum: majority, nodes.n1.quorate: false, nodes.n1.service: running,
             nodes.n1.service_down_for: 0 s, nodes.n2.quorum: majority, nodes.n2.service: failed}
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"

@@ -3,7 +3,7 @@
     n1 lost power. n2 lost contact with n1 3 s ago, and Pacemaker starts the service on n2.
   nodes:
     n1: {received: 4 s ago, resources: {eip: started for 60 s}}
-    n2: {next_within: 500 ms, resources: {eip: starting for 500 ms}, awaiting: [eip],
+    n2: {next_within: 500 ms, resources: {eip: starting for 500 ms}, pending_claims: [eip],
          lost: {n1: 3.5 s}, challenging_for: 3 s}
   addresses: {eip: {holder: n1}}
   expect: {rule: R070, kind: grant, to: n2}
@@ -24,7 +24,7 @@
     n1: {received: 9 s ago, members: [n1, n2], resources: {eip: started for 60 s}, lost: {n3: 20 s},
          challenging_for: 20 s}
     n2: {members: [n2], quorate: false, next_within: 500 ms, resources: {eip: starting for 10 ms},
-         awaiting: [eip], lost: {n1: 20 s, n3: 20 s}, challenging_for: 20 s}
+         pending_claims: [eip], lost: {n1: 20 s, n3: 20 s}, challenging_for: 20 s}
     n3: {received: 25 s ago}
   addresses: {eip: {holder: n1}}
   expect: {rule: R070, kind: grant, to: n2}
@@ -46,7 +46,7 @@
     Its report deadline of 10 s passed one second ago.
   nodes:
     n1: {received: 11 s ago, resources: {eip: started for 60 s}}
-    n2: {next_within: 500 ms, resources: {eip: starting for 12 s}, awaiting: [eip],
+    n2: {next_within: 500 ms, resources: {eip: starting for 12 s}, pending_claims: [eip],
          challenging_for: 12 s}
   addresses: {eip: {holder: n1}}
   expect: {rule: R070, kind: grant, to: n2}
@@ -64,7 +64,7 @@
   description: n1 responded to the challenge 4 s ago, and its next report is overdue.
   nodes:
     n1: {received: 4 s ago, resources: {eip: started for 60 s}}
-    n2: {next_within: 500 ms, resources: {eip: starting for 500 ms}, awaiting: [eip],
+    n2: {next_within: 500 ms, resources: {eip: starting for 500 ms}, pending_claims: [eip],
          lost: {n1: 25 s}, challenging_for: 25 s}
   addresses: {eip: {holder: n1}}
   expect: {rule: R070, kind: grant, to: n2}
@@ -78,7 +78,7 @@
   changes: {nodes.n2.late: 1.001 s}
   near_miss_of: R070
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: holder-is-dead-and-no-node-claims
   description: >-
@@ -113,9 +113,9 @@
     n2 got the IP by a claim that arrived 6 s late, and died before its next report. The move may
     have interrupted its connection to AWS, so n1 has to wait.
   nodes:
-    n1: {next_within: 500 ms, resources: {eip: starting for 12 s}, awaiting: [eip],
+    n1: {next_within: 500 ms, resources: {eip: starting for 12 s}, pending_claims: [eip],
          lost: {n2: 12 s}, challenging_for: 12 s}
-    n2: {received: 15 s ago, late: 6 s, resources: {eip: starting for 1 s}, awaiting: [eip]}
+    n2: {received: 15 s ago, late: 6 s, resources: {eip: starting for 1 s}, pending_claims: [eip]}
   addresses: {eip: {holder: n2, term: 8, granted: 15 s ago}}
   expect: {rule: R999, kind: keep}
   message: "n2 keeps 203.0.113.10 (eip) for now: n1 claims it, and n2 has 8.0 s left to report"
@@ -134,7 +134,7 @@
     The address is on an instance that the arbiter does not know, as after a first deployment.
   nodes:
     n1: {}
-    n2: {next_within: 500 ms, resources: {eip: started for 60 s}, awaiting: [eip],
+    n2: {next_within: 500 ms, resources: {eip: started for 60 s}, pending_claims: [eip],
          challenging_for: 3 s}
   addresses: {eip: {holder: i-0000000000000beef, term: 0}}
   expect: {rule: R070, kind: grant, to: n2}
@@ -143,18 +143,18 @@
 - name: former-holders-heartbeat-comes-late
   description: >-
     n1 died and n2 received the grant. EventBridge then delivers the last heartbeat of n1, sent
-    while n1 was the holder. A report is a claim only if its node is waiting for the address.
+    while n1 was the holder. Such a claim counts only if the node lists it as pending.
   extends: former-holder-claims-again
-  changes: {nodes.n1.awaiting: []}
+  changes: {nodes.n1.pending_claims: []}
   near_miss_of: R070
   expect: {rule: R999, kind: keep, routine: true}
   message: "n2 keeps 203.0.113.10 (eip): no other node claims it"
 
 - name: former-holder-claims-again
   description: >-
-    n2 received the grant and died. n1 runs the service again and is waiting for the address.
+    n2 received the grant and died. n1 runs the service again and claims the IP.
   nodes:
-    n1: {next_within: 10 s, resources: {eip: started for 60 s}, awaiting: [eip], challenging_for: 12 s}
+    n1: {next_within: 10 s, resources: {eip: started for 60 s}, pending_claims: [eip], challenging_for: 12 s}
     n2: {received: 12 s ago, resources: {eip: started for 20 s}}
   addresses: {eip: {holder: n2, term: 8, granted: 40 s ago}}
   expect: {rule: R070, kind: grant, to: n1}
@@ -168,7 +168,7 @@
   changes: {nodes.n1.received: 5 s ago}
   near_miss_of: R070
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: node-boots-into-a-partition
   description: >-
@@ -216,7 +216,7 @@
   extends: holder-responded-and-then-fell-silent
   changes: {nodes.n1.received: 2.999 s ago}
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: member-holder-has-not-responded-yet
   description: A holder that its peer can reach may be silent until its report deadline.
@@ -316,7 +316,7 @@
   extends: new-holder-started-the-service-and-then-died
   changes: {nodes.n1.resources.eip: started for 9 s}
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: another-ip-has-just-moved-to-the-holder
   description: The move of another IP can also interrupt the holder's connection to AWS.
@@ -356,7 +356,7 @@
   changes: {gap_ended: 2.999 s ago}
   near_miss_of: R070
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: holder-stays-silent-after-the-arbiter-has-returned
   description: n1 has had 3 s to report since the gap ended.
@@ -371,7 +371,7 @@
     after the outage, so the silence of n1 counts only from then.
   nodes:
     n1: {received: 4 s ago, resources: {eip: started for 60 s}}
-    n2: {next_within: 250 ms, resources: {eip: starting for 1 s}, awaiting: [eip],
+    n2: {next_within: 250 ms, resources: {eip: starting for 1 s}, pending_claims: [eip],
          lost: {n1: 3.5 s}, challenging_for: 100 ms}
     n3: {received: 3.5 s ago, next_within: 1 s, lost: {n1: 0 s}, challenging_for: 3.5 s}
   addresses: {eip: {holder: n1}}

@@ -6,7 +6,7 @@
     n1: {members: [n1], quorate: false, next_within: 1 s, resources: {eip: started for 60 s},
          lost: {n2: 3 s, n3: 3 s}, challenging_for: 3 s}
     n2: {members: [n2, n3], next_within: 500 ms, resources: {eip: starting for 500 ms},
-         awaiting: [eip], lost: {n1: 3 s}, challenging_for: 3 s}
+         pending_claims: [eip], lost: {n1: 3 s}, challenging_for: 3 s}
     n3: {members: [n2, n3], lost: {n1: 3 s}, challenging_for: 3 s}
   addresses: {eip: {holder: n1}}
   expect: {rule: R071, kind: grant, to: n2}
@@ -18,7 +18,7 @@
   changes: {nodes.n1.quorate: true}
   near_miss_of: R071
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: quorum-of-two-nodes-proves-nothing
   description: >-
@@ -27,7 +27,7 @@
   changes: {nodes.n2.quorum: two_node}
   near_miss_of: R071
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: holder-whose-pacemaker-has-just-started
   description: >-
@@ -37,7 +37,7 @@
   changes: {nodes.n1.pacemaker: pending}
   near_miss_of: R071
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: active-node-has-rejoined-the-quorate-side
   description: >-
@@ -47,7 +47,7 @@
   changes: {nodes.n2.members: [n1, n2, n3]}
   near_miss_of: R071
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: quorum-device-decides-between-two-nodes
   description: Two nodes are partitioned, and the quorum device has voted for n2.
@@ -55,7 +55,7 @@
     n1: {members: [n1], quorum: device, quorate: false, next_within: 1 s,
          resources: {eip: started for 60 s}, lost: {n2: 3 s}, challenging_for: 3 s}
     n2: {quorum: device, next_within: 500 ms, resources: {eip: starting for 500 ms},
-         awaiting: [eip], lost: {n1: 3 s}, challenging_for: 3 s}
+         pending_claims: [eip], lost: {n1: 3 s}, challenging_for: 3 s}
   addresses: {eip: {holder: n1}}
   expect: {rule: R071, kind: grant, to: n2}
   message: "n2 gets 203.0.113.10 (eip): only its partition has quorum, and n1 is in another partition"
@@ -65,7 +65,7 @@
   extends: quorate-side-of-three-nodes
   changes: {nodes.n2.quorate: false}
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: holder-without-quorum-serves-while-the-claimant-starts
   description: With no-quorum-policy=ignore, an early move would interrupt clients for the whole start.
@@ -73,7 +73,7 @@
   changes: {nodes.n1.service: running}
   near_miss_of: R071
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: both-partitions-run-the-whole-service
   description: The partition with quorum wins once it can serve.

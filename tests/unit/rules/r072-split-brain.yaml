@@ -4,18 +4,18 @@
   nodes:
     n1: {received: 200 ms ago, next_within: 1 s, resources: {eip: started for 60 s}, lost: {n2: 3 s},
          challenging_for: 3 s}
-    n2: {next_within: 500 ms, resources: {eip: starting for 500 ms}, awaiting: [eip],
+    n2: {next_within: 500 ms, resources: {eip: starting for 500 ms}, pending_claims: [eip],
          lost: {n1: 3 s}, challenging_for: 3 s}
   addresses: {eip: {holder: n1}}
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: split-brain-is-already-recorded
   description: The same node was refused before. It is refused again, without another record.
   extends: split-brain
   changes: {addresses.eip.claimant: n2}
   expect: {rule: R072, kind: keep}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: report-at-the-same-time-as-the-challenge
   description: >-
@@ -31,7 +31,7 @@
   description: The holder has not reported since the link failed, but still has time to respond.
   nodes:
     n1: {received: 2.951 s ago, next_within: 1 s, resources: {eip: started for 60 s}}
-    n2: {next_within: 500 ms, resources: {eip: starting for 500 ms}, awaiting: [eip],
+    n2: {next_within: 500 ms, resources: {eip: starting for 500 ms}, pending_claims: [eip],
          lost: {n1: 2.95 s}, challenging_for: 2.95 s}
   addresses: {eip: {holder: n1}}
   expect: {rule: R999, kind: keep}
@@ -43,7 +43,7 @@
   changes: {nodes.n1.received: 2.849 s ago}
   near_miss_of: R999
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: asymmetric-partition
   description: >-
@@ -51,18 +51,18 @@
     heartbeat arrived after the challenge, so it counts as a response.
   nodes:
     n1: {received: 2 s ago, resources: {eip: started for 60 s}}
-    n2: {next_within: 500 ms, resources: {eip: starting for 500 ms}, awaiting: [eip],
+    n2: {next_within: 500 ms, resources: {eip: starting for 500 ms}, pending_claims: [eip],
          lost: {n1: 3 s}, challenging_for: 3 s}
   addresses: {eip: {holder: n1}}
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: claim-from-before-the-grant
   description: >-
     n1 claimed the address just before n2 received it. A claim does not challenge a later grant.
   nodes:
     n1: {received: 900 ms ago, next_within: 500 ms, resources: {eip: started for 60 s},
-         awaiting: [eip], challenging_for: 5 s}
+         pending_claims: [eip], challenging_for: 5 s}
     n2: {received: 10 ms ago, next_within: 500 ms, resources: {eip: started for 500 ms}}
   addresses: {eip: {holder: n2, term: 8, granted: 899 ms ago}}
   expect: {rule: R999, kind: keep, routine: true}
@@ -82,7 +82,7 @@
   extends: split-brain
   changes: {nodes.n1.received: in 2 s}
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: holder-agent-restarts
   description: >-
@@ -91,7 +91,7 @@
   extends: split-brain
   changes: {nodes.n1.incarnation: 2}
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: delayed-claim-from-before-the-grant
   description: The claim arrived after the grant, but was not sent after it.
@@ -109,7 +109,7 @@
   extends: delayed-claim-from-before-the-grant
   changes: {nodes.n2.late: 4.999 s}
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: holder-reported-before-its-grant
   description: A report from before the holder's grant is not a response to the challenge.
@@ -123,7 +123,7 @@
   extends: holder-reported-before-its-grant
   changes: {nodes.n1.received: 500 ms ago}
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: holder-is-a-moment-behind-in-a-planned-move
   description: >-
@@ -131,7 +131,7 @@
     observed before the stop, so this is not a split-brain.
   nodes:
     n1: {view_age: 2 s, resources: {eip: started for 60 s}, active_on: [n1]}
-    n2: {next_within: 250 ms, resources: {eip: starting for 500 ms}, awaiting: [eip],
+    n2: {next_within: 250 ms, resources: {eip: starting for 500 ms}, pending_claims: [eip],
          active_on: [n2], challenging_for: 500 ms}
   addresses: {eip: {holder: n1}}
   expect: {rule: R999, kind: keep}
@@ -142,18 +142,18 @@
   extends: holder-is-a-moment-behind-in-a-planned-move
   changes: {nodes.n1.active_on: [n1, n2]}
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: holder-cannot-reach-the-claimant
   description: Only the holder has noticed the partition.
   extends: holder-is-a-moment-behind-in-a-planned-move
   changes: {nodes.n1.members: [n1]}
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: claimant-has-the-name-of-the-holder
   description: Two instances with one name cannot be in the same partition.
   extends: holder-is-a-moment-behind-in-a-planned-move
   changes: {nodes.n2.name: n1}
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n1's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n1 runs the service too (split-brain)"

@@ -7,7 +7,7 @@
     n1: {resources: {eip: started for 60 s in web, vip: started for 60 s in web}}
     n2:
       resources: {eip: started for 1 s in web, vip: starting for 500 ms in web}
-      awaiting: [vip]
+      pending_claims: [vip]
       lost: {n1: 5 s}
       challenging_for: 5 s
   addresses: {eip: {holder: n2, granted: 1 s ago}, vip: {holder: n1, granted: 90 s ago}}
@@ -20,7 +20,7 @@
   changes: {nodes.n1.resources.eip: started for 60 s}
   near_miss_of: R073
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.11 (vip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.11 (vip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: group-is-moving-to-the-holder
   description: The last grant in the group went to n1.
@@ -28,7 +28,7 @@
   changes: {addresses.eip.granted: 91 s ago}
   near_miss_of: R073
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.11 (vip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.11 (vip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: rest-of-the-group-is-stopped
   description: n2 has the other address, but does not run its resource.
@@ -36,4 +36,4 @@
   changes: {nodes.n2.resources.eip: stopped for 1 s in web}
   near_miss_of: R073
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.11 (vip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.11 (vip): it is still reporting, although n2 runs the service too (split-brain)"

@@ -44,7 +44,7 @@
   description: n2 lost contact with the holder, but does not run the service.
   nodes:
     n1: {resources: {eip: started for 60 s}, public_ips: []}
-    n2: {next_within: 500 ms, awaiting: [eip], lost: {n1: 3 s}, challenging_for: 3 s}
+    n2: {next_within: 500 ms, pending_claims: [eip], lost: {n1: 3 s}, challenging_for: 3 s}
   addresses: {eip: {holder: n1, granted: 90 s ago}}
   expect: {rule: R080, kind: grant, to: n1}
   message: "n1 gets 203.0.113.10 (eip): it had been moved away from n1"
@@ -106,7 +106,7 @@
   changes: {nodes.n1.public_ips: [203.0.113.10]}
   near_miss_of: R081
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: holder-cannot-read-its-metadata
   description: Missing data does not show that the holder has lost the IP.
@@ -114,7 +114,7 @@
   changes: {nodes.n1.public_ips: unknown}
   near_miss_of: R081
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: metadata-of-both-nodes-lags
   description: The IP has just moved from n2 to n1, and the metadata of both nodes is out of date.
@@ -122,7 +122,7 @@
   changes: {addresses.eip.granted: 15 s ago}
   near_miss_of: R081
   expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused"
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: joining-instance-shows-the-ip
   description: No member has confirmed n2, so its metadata is not trusted.

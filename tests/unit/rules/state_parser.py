@@ -94,7 +94,7 @@ def _parse_report(
             r: _parse_state(f"{section.path}.resources.{r}", t, service)
             for r, t in resources.items()
         },
-        pending_claims=section.take_strings("awaiting"),
+        pending_claims=section.take_strings("pending_claims"),
         health_failures=section.take_strings("failing"),
         public_ips=None if ips == "unknown" else tuple(ips),
         delay_ms=section.take_duration_ms("late", "0 s"),

@@ -289,6 +289,5 @@ CREATORS: dict[str, Callable[[ResourceRequest], RefAndAttributes]] = {
 
 UPDATERS: dict[str, Callable[[ResourceRequest], None]] = {
     "AWS::Lambda::Function": _update_function,
-    "AWS::Logs::LogGroup": _set_log_retention,
 }
 """The resource types that a stack update can change in place."""

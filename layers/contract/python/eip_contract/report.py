@@ -167,7 +167,6 @@ class PacemakerStatus:
 
     Attributes:
         state: One of `PACEMAKER_STATES`.
-        dc: The name of the Designated Controller, or None if none is known.
         quorate: Whether the node's partition has quorum.
         quorum_mode: One of `QUORUM_MODES`.
         members: The Pacemaker names of the nodes in the partition.
@@ -175,7 +174,6 @@ class PacemakerStatus:
     """
 
     state: str
-    dc: str | None
     quorate: bool
     quorum_mode: str
     members: tuple[str, ...]
@@ -208,11 +206,9 @@ class NodeReport:
         cluster_id: The value of the instance's `eip-arbiter:cluster` tag.
         node_name: The node's name in Pacemaker.
         instance_id: The node's EC2 instance ID.
-        availability_zone: The instance's Availability Zone.
         agent_version: The release of the agent.
         incarnation: A number that increases whenever the agent restarts.
         seq: The sequence number of the report within the incarnation, starting at 0.
-        observed_at_ms: The node's time, in milliseconds since the epoch. No decision uses it.
         next_report_within_ms: The time within which the next report is due.
         pacemaker: The node's state in Pacemaker.
         suspects: The nodes that this node cannot reach.
@@ -240,11 +236,9 @@ class NodeReport:
     cluster_id: str
     node_name: str
     instance_id: str
-    availability_zone: str
     agent_version: str
     incarnation: int
     seq: int
-    observed_at_ms: int
     next_report_within_ms: int
     pacemaker: PacemakerStatus
     suspects: tuple[Suspect, ...] = ()
@@ -287,11 +281,9 @@ class NodeReport:
             "cluster_id": self.cluster_id,
             "node_name": self.node_name,
             "instance_id": self.instance_id,
-            "availability_zone": self.availability_zone,
             "agent_version": self.agent_version,
             "incarnation": self.incarnation,
             "seq": self.seq,
-            "observed_at_ms": self.observed_at_ms,
             "next_report_within_ms": self.next_report_within_ms,
             "pacemaker": {
                 **dataclasses.asdict(self.pacemaker),
@@ -299,7 +291,7 @@ class NodeReport:
             },
             "suspects": [dataclasses.asdict(suspect) for suspect in self.suspects],
             "resources": {name: state.to_detail() for name, state in self.resources.items()},
-            "awaiting": list(self.pending_claims),
+            "pending_claims": list(self.pending_claims),
             "health": {"ok": not self.health_failures, "failing": list(self.health_failures)},
             "public_ips": None if self.public_ips is None else list(self.public_ips),
             "request": None if self.request is None else dataclasses.asdict(self.request),
@@ -327,18 +319,16 @@ def parse_report(detail: Any) -> NodeReport:
         cluster_id=reader.read_string("cluster_id"),
         node_name=reader.read_string("node_name"),
         instance_id=reader.read_string("instance_id", INSTANCE_ID_PATTERN),
-        availability_zone=reader.read_string("availability_zone"),
         agent_version=reader.read_string("agent_version"),
         incarnation=reader.read_integer("incarnation", low=1),
         seq=reader.read_integer("seq"),
-        observed_at_ms=reader.read_integer("observed_at_ms"),
         next_report_within_ms=reader.read_integer(
             "next_report_within_ms", MIN_REPORT_INTERVAL_MS, MAX_REPORT_INTERVAL_MS
         ),
         pacemaker=_read_pacemaker(reader.read_object("pacemaker", MAX_PROPERTIES)),
         suspects=_read_suspects(reader.read_list("suspects", MAX_NODES)),
         resources=_read_resources(reader),
-        pending_claims=reader.read_strings("awaiting", NAME_PATTERN, MAX_RESOURCES),
+        pending_claims=reader.read_strings("pending_claims", NAME_PATTERN, MAX_RESOURCES),
         health_failures=_read_health_failures(reader.read_object("health", MAX_PROPERTIES)),
         public_ips=_read_public_ips(reader),
         request=_read_request(reader) if reader.has("request") else None,
@@ -356,7 +346,7 @@ def parse_report(detail: Any) -> NodeReport:
     )
     for resource in report.pending_claims:
         if resource not in report.resources:
-            reader.add_error("awaiting", f"{resource!a} is not listed in resources")
+            reader.add_error("pending_claims", f"{resource!a} is not listed in resources")
     if reader.errors:
         raise ReportRejected("malformed", "; ".join(reader.errors[:8]))
     return report
@@ -366,7 +356,6 @@ def _read_pacemaker(pacemaker: FieldReader) -> PacemakerStatus:
     """Read the report's `pacemaker` object."""
     return PacemakerStatus(
         state=pacemaker.read_choice("state", PACEMAKER_STATES),
-        dc=pacemaker.read_string("dc") if pacemaker.has("dc") else None,
         quorate=pacemaker.read_boolean("quorate"),
         quorum_mode=pacemaker.read_choice("quorum_mode", QUORUM_MODES),
         members=pacemaker.read_strings("members", NAME_PATTERN, MAX_NODES),

@@ -13,7 +13,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from eip_contract.validation import NAME_PATTERN, SUBJECT_PATTERN, FieldReader
+from eip_contract.validation import NAME_PATTERN, RESOURCE_NAME_PATTERN, FieldReader
 
 RUNNING, DISABLED, UNMANAGED, UNKNOWN = "running", "disabled", "unmanaged", "unknown"
 RESTARTED = "restarted"
@@ -113,4 +113,4 @@ def read_service_status(resource: FieldReader) -> ServiceStatus:
 
 def keep_valid_name(value: object) -> str:
     """Return the value if it is a resource name that is safe to display, or else ""."""
-    return value if isinstance(value, str) and SUBJECT_PATTERN.match(value) else ""
+    return value if isinstance(value, str) and RESOURCE_NAME_PATTERN.match(value) else ""

@@ -136,11 +136,9 @@ class NodeStatus(NamedTuple):
         interface_id: The network interface that receives floating IPs.
         private_ips: The private IPs of that interface, by `ElasticIp.private_ip_index`; None if the
             instance is not registered.
-        own_elastic_ips: The instance's Elastic IPs that do not belong to the cluster, by private
-            IP.
-        endangered_ip: The entry of `own_elastic_ips` that EC2 would disassociate if a floating IP
+        endangered_ip: The instance's own Elastic IP that EC2 would disassociate if a floating IP
             moved to this node, because EC2 allows only one Elastic IP per private IP. The value is
-            "" if no entry is at risk.
+            "" if no Elastic IP is at risk.
         tag_errors: A message that lists the instance's invalid tags, if any.
         source_dest_check_off: EC2's source/destination check is off, as an overlay IP requires.
         primary_private_ip: The primary private IP, or "" if it is the first of `private_ips`.
@@ -154,7 +152,6 @@ class NodeStatus(NamedTuple):
     is_late: bool = False
     interface_id: str = ""
     private_ips: tuple[str, ...] | None = None
-    own_elastic_ips: Mapping[str, str] = {}
     endangered_ip: str = ""
     tag_errors: str = ""
     source_dest_check_off: bool = False
@@ -175,7 +172,7 @@ def describe_private_ip_problem(
     """Return why a node has no usable private IP at an index, to follow its name, or ""."""
     ip = get_private_ip(private_ips, index)
     if not ip:
-        return f"has no private address number {index}"
+        return f"has no private IP at index {index}"
     return f"does not have the private IP {ip}" if ip in missing_ips else ""
 
 
@@ -392,7 +389,6 @@ def _read_node(record: Mapping[str, Any], used_indexes: set[int]) -> NodeStatus:
         private_ips=private_ips,
         primary_private_ip=_require_str(record.get("primary_private_ip", "")),
         missing_private_ips=tuple(record.get("missing_private_ips", ())),
-        own_elastic_ips=dict(elastic_ips),
         endangered_ip=endangered_ips[-1] if endangered_ips else "",
         tag_errors=_require_str(record.get("tag_errors", "")),
         source_dest_check_off=bool(record.get("source_dest_check_off")),

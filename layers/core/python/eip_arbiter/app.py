@@ -58,10 +58,7 @@ class App:
 
     @cached_property
     def ec2(self) -> EC2Client:
-        """Return the EC2 client that moves floating IPs.
-
-        The client is created on first use, because the read-only function does not need it.
-        """
+        """Return the EC2 client that moves floating IPs."""
         client: EC2Client = self._create_client("ec2", config=EC2_CONFIG)
         return client
 

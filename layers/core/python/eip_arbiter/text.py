@@ -26,10 +26,8 @@ Slack interprets angle brackets and backticks. EventBridge input transformers do
 quotes and backslashes. Curly quotes could end the quotation that `quote_untrusted` adds.
 """
 
-_LINK_SEPARATOR = re.compile(
-    r":(?=//)|(?<=\w)\.(?=[a-z]{2})(?!(service|socket|mount)\b)", re.IGNORECASE
-)
-"""Matches the colon of a URL or a dot in a domain name, but not the dot in a systemd unit name."""
+_LINK_SEPARATOR = re.compile(r":(?=//)|(?<=\w)\.(?=[a-z]{2})", re.IGNORECASE)
+"""Matches the colon of a URL or a dot in a domain name."""
 
 
 def sanitize(text: str) -> str:

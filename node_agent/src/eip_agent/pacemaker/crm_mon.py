@@ -158,17 +158,14 @@ class ResourceStatus:
 
     def find_failure(self, primitive: str, node: str) -> Failure | None:
         """Return the failures of a primitive on a node that have not been cleaned up, if any."""
-        counts = [
-            each.get("fail-count", "0") for each in self._histories.get((primitive, node), ())
-        ]
-        fail_count = sum(int(each) if each.isdigit() else 1 for each in counts)
-        if not fail_count:
+        histories = self._histories.get((primitive, node), ())
+        if all(each.get("fail-count", "0") == "0" for each in histories):
             return None
         # A later success does not count, because the next operation erases it from the history.
         operations = self._list_operations(primitive, node)
         results = (op.get("rc") for op in operations if op.get("task") in ("start", "promote"))
         has_failed_start = any(result not in (*_RC_RUNNING, _RC_PENDING) for result in results)
-        return Failure(primitive, fail_count, has_failed_start)
+        return Failure(primitive, has_failed_start)
 
     def _list_operations(self, primitive: str, node: str) -> list[ET.Element]:
         return [each for history in self._histories.get((primitive, node), ()) for each in history]

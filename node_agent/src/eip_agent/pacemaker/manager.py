@@ -144,7 +144,8 @@ def build_commands(
             configuration, anchors[change.resource], change.node, anchors.values()
         )
         return [preference.to_command()]
-    # Pacemaker ignores an unchanged value even if the CIB has lost it in a join, so add the minute.
+    # The CIB can lose this attribute when a node joins, and Pacemaker does not write an unchanged
+    # value again. Append the current minute, so that the value changes.
     value = f"{change.instance_id}@{unix_time // 60:.0f}"
     return [("attrd_updater", "--name", INSTANCE_ATTRIBUTE, "--update", value)]
 

@@ -90,7 +90,7 @@ class _Move:
     Attributes:
         context: The floating IP to move, and the cluster's state when the request arrived.
         target: The node to move the IP to.
-        force: True to allow a target that automatic failover would skip.
+        force: True to allow a target that fails the readiness checks.
         dry_run: True to run only the checks.
         audit_suffix: Who asked and why, in parentheses, to append to history messages. It is ""
             if the request has neither `by` nor `reason`.
@@ -148,7 +148,7 @@ def request_failover(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         request_id: The ID of the failover request. The default is Lambda's request ID.
         wait_seconds: How long to wait for the outcome. The schema's maximum must fit in the
             function's timeout.
-        force: If true, allow a target that automatic failover would skip. The target's agent then
+        force: If true, allow a target that fails the readiness checks. The target's agent then
             clears the node's failures, its standby mode and the bans of `crm_resource`. With or
             without `force`, the agent moves nothing if Pacemaker would not run the service there.
         dry_run: If true, only check whether the request would be accepted.
@@ -320,6 +320,9 @@ def _check_failover(move: _Move, expected_holder: str) -> None:
     refusal = rules.target_refusal_reason(context, target, force=True)
     if reason := refusal or readiness.unreachable_reason(context, target):
         raise RefusedError(f"{target.name} {reason}, so it cannot take over")
+    for each in context.group:
+        if problem := target.interface_problem(each.floating_ip):
+            raise RefusedError(f"{target.name} {problem}, so it cannot get {each.ip}")
     _check_fencing(context, target)
     if move.force:
         return
@@ -360,18 +363,11 @@ def _check_ec2_dry_run(arbiter: Arbiter, move: _Move) -> None:
     target = move.target
     for address in move.context.group:
         description = f"{describe_address(address)} to {target.name}"
-        problem = target.interface_problem(address.floating_ip)
-        # For an overlay IP, a problem with the interface rules out the move without a call to EC2.
-        refusal = f"it {problem}" if (problem and address.is_overlay_ip) else None
-        # For an Elastic IP, a problem means that the target lacks the private IP to map it to. That
-        # is no reason to refuse, because Pacemaker might move the private IP along with the
-        # service. The dry run uses the target's primary private IP instead.
-        primary_ip = target.primary_private_ip or target.assigned_private_ip(0)
-        private_ip = primary_ip if problem else target.private_ip(address.floating_ip)
+        refusal, private_ip = None, target.private_ip(address.floating_ip)
         # The time limit applies only to forced requests, so other requests count as 0 ms.
         elapsed_ms = (arbiter.clock() - move.context.now_ms) if move.force else 0
         try:
-            if not refusal and elapsed_ms <= FORCED_DRY_RUN_CUTOFF_MS:
+            if elapsed_ms <= FORCED_DRY_RUN_CUTOFF_MS:
                 instance_id = target.instance_id_if_unambiguous
                 refusal = arbiter.providers[address.kind].dry_run(
                     address.floating_ip, target.interface_id, private_ip, instance_id

@@ -363,7 +363,7 @@ def _format_node(cluster: ClusterHealth, node: Node) -> dict[str, Any]:
     return {
         **identity,
         "report": f"{report.incarnation}.{report.seq}",
-        "agent_version": report.agent_version or None,
+        "agent_version": report.agent_version,
         "report_age_ms": max(0, context.now_ms - report.sent_at_ms),
         "silent": unreachable_reason(context, node) is not None,
         "pacemaker": report.pacemaker_state,

@@ -109,7 +109,7 @@ class Arbiter:
         providers: The adapter that moves each kind of floating IP, by `Address.kind`.
         inventory: Looks up instances, addresses and their tags in EC2.
         telemetry: Writes logs and metrics.
-        policy: The configured timeouts.
+        policy: The timeouts that the rules use.
         clock: Returns the time in milliseconds since the epoch.
         notifier: Sends notifications to operators.
         describe_backoff: Limits how often this execution environment looks up an instance in EC2.

@@ -74,7 +74,7 @@ class Mover:
 
     Attributes:
         providers: The adapter that moves each kind of floating IP, by `Address.kind`.
-        policy: The configured timeouts.
+        policy: The timeouts that the rules use.
         clock: Returns the time in milliseconds since the epoch.
         ends_at_ms: The time at which Lambda ends this invocation, or None if it is unknown. A call
             must end earlier, because otherwise its failure would never be logged.

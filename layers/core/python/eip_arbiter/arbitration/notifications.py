@@ -34,9 +34,6 @@ SCHEMA_VERSION = 4
 ADDRESS_MOVED, HEARTBEAT = "Address Moved", "Heartbeat"
 PROBLEM_OPENED, PROBLEM_RESOLVED = "Problem Opened", "Problem Resolved"
 
-_FLAPPING_FAILOVERS = 3
-"""How many automatic failovers, each within an hour of the last, are worth pointing out."""
-
 
 @dataclass(frozen=True, slots=True)
 class Notification:
@@ -102,17 +99,10 @@ def build_move_notification(
         "at_ms": confirmed_at_ms,
         "duration_ms": confirmed_at_ms - address.changed_at_ms,
         "message": f"{state.cluster_id}: {address.ip} moved {direction} {holder.name}.",
-        "details": describe_move(address, reason),
+        "details": f"Reason: {reason}.",
         "runbook": "address-moved",
     }
     return Notification(ADDRESS_MOVED, detail)
-
-
-def describe_move(address: Address, reason: str) -> str:
-    """Return the details of a notification about a move, including whether the IP keeps moving."""
-    count = address.consecutive_failovers
-    note = f" It has moved {count} times in a row." if count >= _FLAPPING_FAILOVERS else ""
-    return f"Reason: {reason}.{note}"
 
 
 def build_fallback_notification(

@@ -6,9 +6,9 @@ of metrics:
 
 - Counts of events, such as failovers, have only the `Cluster` dimension. They have data only when
   such an event occurs.
-- Metrics about all clusters have only the `Stack` dimension (the CloudFormation stack), because
-  an alarm cannot search across clusters. Most are gauges, which stay raised for as long as a
-  problem lasts. `EventsLost` counts lost notifications.
+- Metrics about all clusters have only the `Stack` dimension (the CloudFormation stack). Most are
+  gauges, which stay raised for as long as a problem lasts. `EventsLost` counts lost notifications.
+  The stack's alarms use `Unchecked` and `EventsLost`.
 """
 
 from __future__ import annotations

@@ -8,7 +8,7 @@ Terms:
 - A *claim* is a node's report that Pacemaker is starting or running the followed resource
   there. A *claimant* is a node other than the holder that claims the IP.
 - A report is *fresh* until the node's next report is long overdue. Only fresh claims count, because
-  otherwise the last claim of a node that gave up or died would remain in effect.
+  otherwise the last claim of a node that has died would remain in effect.
 - A *challenge* opens when another node claims the IP or *suspects* the holder, which means that it
   has lost contact with the holder. The holder *responds* by claiming the IP again.
 - A *witness* is a confirmed member whose Pacemaker shows the resource on another member. See the
@@ -321,8 +321,8 @@ class RuleContext:
         """Return True if the holder has released the IP, is shutting down, or is silent."""
         if self.holder_release_reason or liveness.shutdown_state(holder):
             return True
-        # A holder in another partition might be serving. Its silence then counts only during the
-        # witness's challenge, because gaps in other reports are not recorded.
+        # A holder that the witness cannot reach might be serving. Its silence counts only while the
+        # witness has an open challenge, because only then does the arbiter record its own outages.
         is_challenging = self._challenge_start_ms(witness) is not None
         is_silence_known = is_challenging or liveness.can_reach(witness, holder)
         return is_silence_known and self.is_holder_silent(witness)
@@ -498,8 +498,8 @@ class RuleContext:
         The limit depends on how often a live holder would be reporting:
 
         - A node that notices a partition reports every second. So if a challenge is open and the
-          holder must have noticed the partition, the limit is `Policy.challenge_timeout_ms` (3 s by
-          default). That limit is doubled if the claimant is in a minority partition. A minority
+          holder must have noticed the partition, the limit is `Policy.challenge_timeout_ms` (3 s).
+          That limit is doubled if the claimant is in a minority partition. A minority
           should normally lose, and the holder might be alive with only its reports getting lost.
         - Otherwise the holder might be unaware of any problem and report only every 10 s. It then
           has at least until its next report is due, plus some slack. This applies if the claimant

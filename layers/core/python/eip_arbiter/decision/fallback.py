@@ -53,8 +53,8 @@ def r082_fallback(
     """Grant the IP to a member that has moved it to itself, if EC2 shows the IP on that member.
 
     The grant applies even if the node no longer claims the IP, because the other rules must start
-    from the IP's true location. It depends on no report's being the newest: the move is a past
-    event, and a claiming node reports more often than a lookup takes.
+    from the IP's true location. The write does not require the reports to be unchanged. The move
+    has already happened, and a claiming node would send a new report before each lookup ends.
 
     Args:
         context: The IP and its cluster, as they were read before the lookup.
@@ -124,8 +124,8 @@ def find_possible_mover(context: RuleContext) -> Node | None:
     """Return a node whose fallback might be the reason why the holder has lost the IP, or None."""
     if moves := _list_unrecorded_moves(context):
         return context.state.nodes[moves[0].instance_id]
-    # An outage can be too short to be noticed, and still hide the beginning of a partition. It has
-    # then ended when the holder's first report of that partition arrived.
+    # A partition can begin during an outage of the arbiter that is too short to detect. So assume
+    # that an outage lasted until the holder's first report of the partition arrived.
     partitioned_at_ms = context.holder.challenge_since_ms if context.holder else None
     receiving_since_ms = liveness.receiving_since_ms(context.state, context.now_ms)
     since_ms = max(receiving_since_ms, partitioned_at_ms or 0)

@@ -268,11 +268,11 @@ class RequestOutcome(Enum):
 class TagChange(Enum):
     """How a change of EC2 tags affected a floating IP.
 
-    The values are stored in history entries. "left" means that the IP was removed from the cluster.
+    The values are stored in history entries.
     """
 
     ADDED = "added"
-    REMOVED = "left"
+    REMOVED = "removed"
     ROUTE_TABLES_CHANGED = "route_tables_changed"
     NODE_REMOVED = "node_removed"
 
@@ -517,8 +517,6 @@ class Address:
         split_brain_claimant: The ID of an instance that claims the IP in a split-brain, or None.
             While it is set, the holder's agent reports every second.
         granted_at_ms: The time of the last grant that was not a drift repair.
-        consecutive_failovers: The number of consecutive automatic failovers, each within an hour of
-            the previous grant.
         false_drift_count: How many consecutive times the holder reported the IP as missing although
             EC2 had it on the holder.
         tag_errors: A description of the IP's invalid tags, or "". Not stored.
@@ -553,7 +551,6 @@ class Address:
     ended_requests: tuple[str, ...] = ()
     split_brain_claimant: str | None = None
     granted_at_ms: int = 0
-    consecutive_failovers: int = 0
     false_drift_count: int = 0
     tag_errors: str = ""
     denied_term: int = 0

@@ -354,8 +354,8 @@ def r072_split_brain(context: RuleContext) -> Decision | None:
     if not (claimant and context.has_holder_responded and context.is_in_split_brain(claimant)):
         return None
     message = (
-        f"{holder_name} keeps {_describe_address(context)}: it is still reporting, so "
-        f"{claimant.name}'s claim is a split-brain and is refused"
+        f"{holder_name} keeps {_describe_address(context)}: it is still reporting, although "
+        f"{claimant.name} runs the service too (split-brain)"
     )
     return Keep("R072", message)
 

@@ -14,7 +14,6 @@ from dataclasses import replace
 
 from eip_arbiter.decision.models import (
     DRIFT_RULE,
-    HOUR_MS,
     Address,
     Change,
     FailoverRequest,
@@ -92,11 +91,7 @@ def _build_next_address(address: Address, change: Change, policy: Policy, now_ms
             target_stopped=change.target_stopped,
             resume_count=address.resume_count + 1,
         )
-    # The change is a grant. It is an automatic failover if it takes the IP from another node and no
-    # operator asked for it.
-    is_failover = address.holder not in (None, change.holder) and change.rule != REQUEST_RULE
-    is_within_hour = now_ms - address.granted_at_ms < HOUR_MS
-    recent_failovers = address.consecutive_failovers if is_within_hour else 0
+    # The change is a grant.
     return replace(
         address,
         holder=change.holder,
@@ -111,7 +106,6 @@ def _build_next_address(address: Address, change: Change, policy: Policy, now_ms
         resume_count=0,
         discovered_at_ms=0,
         is_foreign=False,
-        consecutive_failovers=(recent_failovers + 1) if is_failover else 0,
         split_brain_claimant=None,
     )
 

@@ -197,8 +197,7 @@ def get_current_failure(context: RuleContext, node: Node) -> str:
 def is_split_from_holder(context: RuleContext, node: Node) -> bool:
     """Return True if the node is in a split-brain with the IP's holder.
 
-    Such a node is still reporting, and acts as if it were allowed to run the service without the
-    holder.
+    Such a node is still reporting, and runs or might start the service without the holder.
     """
     report, holder_name = node.report, context.node_name(context.address.holder)
     if report is None or unreachable_reason(context, node):

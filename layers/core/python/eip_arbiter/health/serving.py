@@ -131,7 +131,8 @@ def _read_service_status(report: LastReport, node_name: str, name: str) -> Obser
     if not (reported and (service := reported.service) and report.pacemaker_state in JOINED_STATES):
         return Observation()
     instance, for_ms = service.get_instance(node_name, name), service.interrupted_for_ms
-    # A service that has just moved to the reporting node is interrupted only for the IP's clients.
+    # If the service has moved to the reporting node but the IP has not, Pacemaker shows no
+    # interruption. The clients' outage is then as old as the resource's state on that node.
     if not for_ms and node_name != report.node_name:
         for_ms = reported.for_ms
     return Observation(instance.state, instance.resource, for_ms and report.sent_at_ms - for_ms)

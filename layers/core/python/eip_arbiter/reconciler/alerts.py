@@ -17,7 +17,6 @@ from eip_arbiter.arbitration.notifications import (
     PROBLEM_OPENED,
     PROBLEM_RESOLVED,
     Notification,
-    describe_move,
 )
 from eip_arbiter.decision.models import DRIFT_RULE, Address, ClusterState, HistoryEntry, Phase
 from eip_arbiter.health.checker import ClusterHealth
@@ -149,7 +148,7 @@ def build_move_summary(
         if name == previous_name
         else f"moved from {previous_name} to {name}"
     )
-    details = describe_move(address, facts.reason) if facts and facts.reason else ""
+    details = f"Reason: {facts.reason}." if facts and facts.reason else ""
     if count > 1:
         details += f" It was assigned {count} times since the last check."
     detail = {

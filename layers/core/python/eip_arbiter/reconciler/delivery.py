@@ -65,7 +65,10 @@ class Mailer(Protocol):
 def enqueue(
     result: CheckResult, alerts: Sequence[Notification], moves: Sequence[Notification]
 ) -> CheckResult:
-    """Return the result with more notifications to deliver. Moves have had their events already."""
+    """Return the result with more notifications to deliver.
+
+    A move is queued only as an email, because the arbiter sent its event when it moved the IP.
+    """
     return replace(
         result,
         unsent_events=_limit([*result.unsent_events, *map(asdict, alerts)]),

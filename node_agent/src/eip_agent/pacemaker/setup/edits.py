@@ -55,7 +55,7 @@ class Patch:
         ET.SubElement(self._diff, "change", operation="delete", path=self._get_path(element))
 
     def replace(self, old: ET.Element, new: ET.Element) -> None:
-        """Put a new element in the position of an old one, which Pacemaker may lack."""
+        """Replace an element with a new element in the same position."""
         self.delete(old)
         self.add(self._parents[old], new, list(self._parents[old]).index(old))
 
