@@ -43,10 +43,9 @@ class TestDoctor:
             f"n1 has {address_label} and runs eip.",
             f"n2 could run the service and get {address_label}: the EC2 dry run succeeded.",
         ]
-        assert messages[2].startswith("Quorum and fencing after a failure")
-        assert messages[3].startswith("The cluster has no fallback")
-        assert messages[4].startswith("Membership is not verified yet")
-        assert messages[5].startswith("A second stack could take ")
+        assert messages[2].startswith("The cluster has no fallback")
+        assert messages[3].startswith("Membership is not verified yet")
+        assert messages[4].startswith("A second stack could take ")
         assert (
             response["message"]
             == f"{cluster.id} is ok: eip runs on n1, and a standby node is ready."

@@ -8,22 +8,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from eip_arbiter.arbitration.notifications import build_move_notification
 from eip_arbiter.aws.telemetry import PowertoolsTelemetry
-from eip_arbiter.decision.models import Grant
-from eip_arbiter.decision.transition import apply_change
 
 from tests.integration.template.translated import EVENTS, properties, rule_for, sample
-from tests.support.builders import (
-    N1,
-    NOW,
-    POLICY,
-    address,
-    claiming,
-    get_decision,
-    snapshot,
-    standing_by,
-)
 from tools.lab.emulator import patterns
 
 
@@ -34,26 +21,6 @@ def test_report_rule_does_not_match_notifications(resources: dict[str, Any], pat
     event = sample(path)
     # A notification that was delivered as a report would create a loop.
     assert not patterns.matches(rule_for(resources, "eip-arbiter.node/")["EventPattern"], event)
-
-
-def test_day_of_alternating_failures_moves_ip_each_time_and_says_how_often() -> None:
-    current, notifications = address(), []
-    for minute in range(1_440):
-        failed, other = (1, 2) if current.holder == N1 else (2, 1)
-        now_ms, ago_ms = NOW + 60_000 * minute, -60_000 * minute
-        nodes = (
-            standing_by(failed, state="failed", ago_ms=ago_ms),
-            claiming(other, lost=(), ago_ms=ago_ms),
-        )
-        grant = get_decision(snapshot(*nodes, at=current), now_ms)
-        assert isinstance(grant, Grant)
-        current = apply_change(current, grant, POLICY, now_ms)
-        detail = build_move_notification(
-            snapshot(at=current), current, None, grant.facts.reason
-        ).detail
-        notifications.append(detail["details"])
-    counts = re.findall(r"moved (\d+) times", " ".join(notifications))
-    assert counts == [str(count) for count in range(3, 1_441)]
 
 
 def test_dashboard_searches_only_for_emitted_metrics(

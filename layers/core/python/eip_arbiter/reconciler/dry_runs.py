@@ -15,7 +15,7 @@ from zlib import crc32
 from eip_arbiter.decision.liveness import shutdown_state
 from eip_arbiter.decision.models import DAY_MS, Address, ClusterState, Node, Phase
 from eip_arbiter.health.models import CheckResult, DryRuns
-from eip_arbiter.ports import DEADLINE_TOO_NEAR, Ec2Error, FloatingIps
+from eip_arbiter.ports import Ec2Error, FloatingIps
 
 
 def is_due(state: ClusterState, last_check: CheckResult, now_ms: int) -> bool:
@@ -61,7 +61,7 @@ def make_dry_runs(
     errors: dict[str, dict[str, str]] = {}
     for address, node in _list_moves(state):
         if not has_time():
-            raise Ec2Error(DEADLINE_TOO_NEAR, "the dry runs took too long")
+            raise Ec2Error("the dry runs took too long", "")  # `doctor` displays the code.
         code = providers[address.kind].dry_run(
             address.floating_ip,
             node.interface_id,
