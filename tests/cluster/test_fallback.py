@@ -72,6 +72,9 @@ def test_ip_follows_shutdown_while_arbiter_is_down(
 def reboot(cluster: Cluster, node: str) -> None:
     with INJECTORS["reboot"](cluster.environment, node) as verify:
         assert verify() == ""
+        # The lab boots a node within seconds. If a primary returns during its replica's promotion,
+        # Pacemaker moves the database back to it.
+        cluster.wait_until_served(*(other for other in cluster.nodes if other != node))
     cluster.rejoin()
 
 
