@@ -111,10 +111,15 @@ class Plan:
         delay_seconds = sum(fault.seconds + _RETRY_SECONDS for fault in delays)
         if main_fault.kind in PARTITIONS:
             delay_seconds += main_fault.seconds
+        # Without the arbiter, the standby node takes the IP in a partition. If the nodes merge
+        # before it has written its preference, Pacemaker keeps the other instance, and the IP
+        # returns.
+        has_outage = any(fault.kind in ARBITER_OUTAGES for fault in disturbances)
+        may_return = main_fault.kind in PARTITIONS and has_outage and not variant.has_fencing
         return Limits(
             downtime_seconds=takeover_seconds + delay_seconds,
             lost_writes=_LOST_WRITES_IN_CRASH,
-            moves=1,
+            moves=2 if may_return else 1,
             restarts=2,  # The takeover, and one restart when the old node rejoins.
             fenced_nodes=fenced_nodes,
         )
