@@ -90,7 +90,7 @@ MISSING_IP_MESSAGE = r"does not have the private IP 10\.0\.1\.\d+"
 def test_switchover_is_refused_when_the_target_lacks_the_private_ip(
     missing_ip_cluster: Cluster, local: LocalArbiter, *, force: bool
 ) -> None:
-    """Otherwise, the service would move without its IP."""
+    """If the request were accepted, the service would move to n2, but the IP could not follow."""
     request = {
         "action": "switchover",
         "cluster": missing_ip_cluster.id,

@@ -15,7 +15,7 @@ NAME_PATTERN = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,63}\Z", re.ASCII)
 """An identifier, such as the name of a cluster, a node or a Pacemaker resource."""
 
 RESOURCE_NAME_PATTERN = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._@-]{0,119}\Z", re.ASCII)
-"""The name of any part of a service. It is safe as an unquoted argument of a shell command."""
+"""A Pacemaker resource name. It is safe as an unquoted argument of a shell command."""
 
 INSTANCE_ID_PATTERN = re.compile(r"i-(?:[0-9a-f]{8}|[0-9a-f]{17})\Z", re.ASCII)
 """An EC2 instance ID, in the short or the long format."""

@@ -40,10 +40,10 @@ QUICK_TIMEOUT_SECONDS = 1
 """The timeout for connecting to DynamoDB, EventBridge or SNS, and also for their response."""
 
 QUICK_ATTEMPTS = 2
-"""How often botocore attempts a call to one of those services."""
+"""How often botocore attempts a call to DynamoDB, EventBridge or SNS."""
 
 QUICK_CALL_MS = 1000 * QUICK_ATTEMPTS * 2 * QUICK_TIMEOUT_SECONDS
-"""The longest time that the attempts of such a call can take."""
+"""The time limit of a call to DynamoDB, EventBridge or SNS, without the pause between attempts."""
 
 _REQUIRED_VARIABLES = {
     "STACK_NAME": (".+", "a name"),

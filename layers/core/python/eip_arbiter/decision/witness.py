@@ -84,7 +84,7 @@ def _is_identified_by_name(state: ClusterState, node: Node) -> bool:
 
 
 def _is_overruled(testimony: Testimony, resource: str, now_ms: int) -> bool:
-    """Return True if an EC2 event or the node's own report takes precedence over the testimony."""
+    """Return True if an EC2 event or the node's own report overrules what a peer has seen."""
     node, report = testimony.node, testimony.node.report
     if node.ec2_event and (instance_state := liveness.shutdown_state(node)):
         # A much later observation shows that a stopped instance runs again, as a report would.

@@ -32,9 +32,9 @@ def is_due(state: ClusterState, last_check: CheckResult, now_ms: int) -> bool:
 
 
 def get_day(cluster_id: str, at_ms: int) -> int:
-    """Return the number of a cluster's day at a time.
+    """Return the number of the 24-hour period that contains `at_ms`, counted from the epoch.
 
-    Each cluster's day begins at a different time, which spreads the dry runs over the day.
+    Each cluster's periods begin at a different time, which spreads the dry runs over the day.
     """
     return (at_ms - crc32(cluster_id.encode()) % DAY_MS) // DAY_MS
 
