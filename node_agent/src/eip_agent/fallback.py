@@ -233,8 +233,9 @@ def _observe_address(previous: Snapshot, snapshot: Snapshot, name: str) -> Fallb
 
 def _update_rival(previous: Snapshot, snapshot: Snapshot, name: str) -> Rival | None:
     address, rival = snapshot.addresses[name], snapshot.get_fallback(name).rival
-    if name in previous.addresses and previous.addresses[name].term != address.term:
-        rival = None
+    is_new_grant = name in previous.addresses and previous.addresses[name].term != address.term
+    if rival and is_new_grant and address.holder != rival.instance_id:
+        rival = None  # The arbiter has overruled the rival.
     if address.holder and _has_holder_outlived_contact(previous, snapshot, address):
         return Rival(address.holder, snapshot.now + _RIVAL_SECONDS)
     if rival and _is_reachable(snapshot, rival.instance_id):

@@ -278,6 +278,19 @@ def test_node_waits_again_after_each_loss_of_ip() -> None:
     assert node.run(12).location == HERE
 
 
+def test_node_keeps_waiting_if_arbiter_returns_only_to_adopt_move_of_rival() -> None:
+    node = start("n1")
+    node.fail_aws()
+    node.lose("n2")
+    node.location = ON_N2
+    node.run(20).errors.clear()
+    node.set_address(holder=N2, term=2)
+    assert node.run(5.1).snapshot.get_holder("eip") == N2
+    node.fail_aws()
+    assert node.run(90).location == ON_N2
+    assert node.run(17).location == HERE
+
+
 def test_wait_ends_if_ec2_shows_that_rival_has_stopped() -> None:
     node = start("n1")
     node.fail_aws()
