@@ -2,7 +2,7 @@
 
 An overlay IP is on an interface only if all of its routes target that interface. While the routes
 differ, `ModelEc2` shows the IP as unassociated. The routes that EC2 reports may be
-several seconds old.
+several seconds old. A route to a stopped or terminated instance is a blackhole route.
 """
 
 from __future__ import annotations
@@ -139,11 +139,19 @@ class RouteTables:
                 "RouteTableId": table.table_id,
                 "VpcId": table.vpc_id,
                 "Tags": self._describe_tags(table.table_id),
-                "Routes": _describe_routes(table, now),
+                "Routes": _describe_routes(table, now, self._find_dead_interfaces(now)),
             }
             for table in self._tables.values()
             if table_ids is None or table.table_id in table_ids
         ]
+
+    def _find_dead_interfaces(self, now: float) -> set[str]:
+        """Return the interfaces of stopped and terminated instances."""
+        return {
+            instance.node.interface_id
+            for instance_id, instance in self._ec2.instances.items()
+            if self._ec2.describe_state(now, instance_id) != "running"
+        }
 
     def _describe_tags(self, table_id: str) -> list[dict[str, str]]:
         tags = {TAG_ROUTES: "yes"}
@@ -155,7 +163,7 @@ class RouteTables:
         return [{"Key": key, "Value": value} for key, value in tags.items()]
 
 
-def _describe_routes(table: Table, now: float) -> list[dict[str, str]]:
+def _describe_routes(table: Table, now: float, dead_interfaces: set[str]) -> list[dict[str, str]]:
     described = {
         name: table.describe(now, name) for name in {**table.routes, **table.stale_targets}
     }
@@ -163,6 +171,7 @@ def _describe_routes(table: Table, now: float) -> list[dict[str, str]]:
         {
             "DestinationCidrBlock": destination,
             "GatewayId" if target.startswith("igw-") else "NetworkInterfaceId": target,
+            "State": "blackhole" if target in dead_interfaces else "active",
         }
         for destination, target in described.items()
         if target
