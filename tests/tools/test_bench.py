@@ -160,14 +160,6 @@ def test_downtime_details_show_runs_ranges_and_lost_writes() -> None:
     ]
 
 
-@pytest.mark.parametrize("is_earlier", [False, True])
-def test_page_marks_a_case_until_both_solutions_are_measured_again(is_earlier: bool) -> None:
-    awseip = build_runs(10, is_from_earlier_runner=is_earlier)
-    files = page.render_files(build_results({"awseip": awseip, "EIP Arbiter": build_runs(7)}))
-    assert ("|Power loss (0.4.0): downtime|" in files[page.PAGE_FILE]) == is_earlier
-    assert ("Those runs differed" in files[page.PAGE_FILE]) == is_earlier
-
-
 def test_case_is_not_published_until_both_solutions_have_run_it() -> None:
     assert page.render_files(build_results({"awseip": build_runs(10)})) == page.render_files({})
 

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import math
 import statistics
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
-from tools.bench.tables import ARBITER, EARLIER_RUNNER_KEY, render_table, summarize
+from tools.bench.tables import ARBITER, render_table, summarize
 
 Runs = Sequence[Mapping[str, Any] | None]
 """The measurements of each run, or None for a run that failed."""
@@ -48,24 +48,13 @@ def render_details(results: Mapping[str, Any], service: str) -> str:
     rows = []
     for label, pair in _list_cases(results, service):
         count = ", ".join(dict.fromkeys(str(len(runs)) for runs in pair))
-        event = f"{label} (0.4.0)" if any(map(_is_from_earlier_runner, pair)) else label
-        rows.append([f"{event}: downtime", count, *map(_format_range, pair), _name_winner(*pair)])
+        rows.append([f"{label}: downtime", count, *map(_format_range, pair), _name_winner(*pair)])
         lost = [_list_values(runs, "lost_writes") for runs in pair]
         if any(lost):
             cells = [summarize(values) if values else "-" for values in lost]
-            rows.append([f"{event}: lost writes", count, *cells, "-"])
+            rows.append([f"{label}: lost writes", count, *cells, "-"])
     header = ["Measurement", "Runs", "awseip", ARBITER, "Less downtime"]
     return render_table(header, rows) if rows else ""
-
-
-def has_earlier_runs(results: Mapping[str, Any], services: Iterable[str] = SERVICES) -> bool:
-    """Return True if a table of these services shows a run of version 0.4.0."""
-    pairs = (pair for service in services for _, pair in _list_cases(results, service))
-    return any(_is_from_earlier_runner(runs) for pair in pairs for runs in pair)
-
-
-def _is_from_earlier_runner(runs: Runs) -> bool:
-    return any(_list_values(runs, EARLIER_RUNNER_KEY))
 
 
 def _list_cases(results: Mapping[str, Any], service: str) -> list[tuple[str, list[Runs]]]:

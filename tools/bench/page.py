@@ -12,7 +12,7 @@ from tests import ROOT
 from tests.cluster.harness.variants import EC2_SECONDS
 from tools.bench import downtime_tables
 from tools.bench.downtime_tables import SERVICES, TIE_SECONDS
-from tools.bench.tables import EARLIER_RUNNER_KEY, render_table
+from tools.bench.tables import render_table
 from tools.lab.emulator.assumptions import PUBLISHED
 
 PAGE_FILE = ROOT / "docs/internals/benchmarks.md"
@@ -110,24 +110,7 @@ which counts as **no failover**. EC2 keeps working, and no operator \
 [fails over manually](../runbook.md#arbiter-unreachable). Without a failover, the downtime grows \
 with the outage.|
 
-{earlier_runs}
-
 {tables}
-"""
-
-_EARLIER_RUNS = """\
-**Rows marked "(0.4.0)" have figures that were measured with version 0.4.0 on 2026-12-30, which had
-a different agent, before the benchmarks used these scenarios.** Those runs differed mainly as
-follows:
-
-- Several runs shared one cluster, and lost writes did not fail a run.
-- The switchover with `awseip` used `crm_resource --move`.
-- The measurement of a power loss ended before the node rejoined. The lab removed the node's
-  replication link just before its link to the client, so either solution could lose a write
-  by chance.
-- After a partition, the fenced node was started again immediately.
-- Without a failover, an AWS outage ended 30 s after the standby node tried to take the IP. The
-  downtime includes the failover that followed.
 """
 
 
@@ -158,7 +141,6 @@ def _render_downtime_section(results: Mapping[str, Any]) -> str:
         tables="\n\n".join(tables),
         tie_seconds=TIE_SECONDS,
         ec2_seconds=EC2_SECONDS,
-        earlier_runs=_EARLIER_RUNS if downtime_tables.has_earlier_runs(results) else "",
         stop_seconds=PUBLISHED.power_off_seconds + PUBLISHED.stopped_seconds,
     )
 
@@ -171,8 +153,6 @@ def _render_downtime(results: Mapping[str, Any], docs_path: str, services: list[
         "emulated**, so the figures exclude the time that AWS needs to redirect traffic.",
         f"[Benchmarks]({docs_path}internals/benchmarks.md) has the setups and the ranges.",
     ]
-    if downtime_tables.has_earlier_runs(results, services):
-        lines.append("**The rows that it marks with 0.4.0 were measured with that version.**")
     if "postgres" in services:
         lines.append(
             "nginx runs without fencing. PostgreSQL uses fencing and asynchronous replication, so a"
@@ -206,14 +186,7 @@ def _render_footprint(data: Mapping[str, Any]) -> str:
         if limit and max(values) > limit:
             goal += " (**missed**)"
         rows.append([label, *(f"{value:.3g}" for value in values), goal])
-    table = render_table(["Measurement", "Active node", "Standby node", "Goal"], rows)
-    if EARLIER_RUNNER_KEY not in data:
-        return table
-    return (
-        f"{table}\n\nThese figures were measured with version 0.4.0, before the benchmark used"
-        " this scenario.\nThat version had a different agent, and the cluster had no service"
-        " and no client."
-    )
+    return render_table(["Measurement", "Active node", "Standby node", "Goal"], rows)
 
 
 def _render_cold_start(function_ms: float, baseline_ms: float) -> str:

@@ -6,8 +6,6 @@ import statistics
 from collections.abc import Sequence
 
 ARBITER = "EIP Arbiter"
-EARLIER_RUNNER_KEY = "is_from_earlier_runner"
-"""Marks a stored result of version 0.4.0, whose benchmarks did not use the scenarios."""
 
 
 def render_table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
