@@ -253,9 +253,8 @@ def test_cluster_step_configures_pacemaker_and_assigns_the_ip(example: ExampleCl
         lambda: cluster.started_on("nginx") == (example.world.holder(),),
         "nginx runs only on the node that has the IP",
     )
-    properties = cluster.pcs("n1", "property", "config")
-    for expected in ("stonith-enabled: false", "no-quorum-policy: ignore"):
-        assert expected in properties
+    for name, value in (("stonith-enabled", "false"), ("no-quorum-policy", "ignore")):
+        assert cluster.shell("n1", f"crm_attribute --query --quiet --name {name}").strip() == value
     defaults = cluster.pcs("n1", "resource", "defaults", "config")
     for expected in ("resource-stickiness=INFINITY", "migration-threshold=1"):
         assert expected in defaults
