@@ -78,8 +78,8 @@ def test_client_notices_nothing_when_credentials_and_ec2_fail(cluster: Cluster) 
     cluster.observe(120)
     cluster.restore_aws()
     cluster.observe(10)
-    # Without fencing, Pacemaker blocks a resource whose stop has failed until an operator acts.
-    if cluster.is_control and not cluster.fencing.is_enabled:
+    # The start of `awseip` has failed on both nodes, which bans it until an operator acts.
+    if cluster.is_control:
         cluster.run("crm_resource --cleanup")
 
 

@@ -90,8 +90,9 @@ CLI twice for a start and three times for a stop, so its times depend on the spe
 |Event|Steps|
 |---|---|
 |Credentials and EC2 API fail for 2 min|The service and both nodes are healthy. AWS rejects the \
-nodes' credentials, and every EC2 call fails. If a failed stop has blocked `awseip`, an operator \
-runs `crm_resource --cleanup` 10 s after AWS works again. Otherwise, its downtime would not end.|
+nodes' credentials, and every EC2 call fails. The start of `awseip` fails on both nodes, so an \
+operator runs `crm_resource --cleanup` 10 s after AWS works again. Otherwise, its downtime would \
+not end.|
 |Switchover|An operator requests a switchover. With `awseip`, that is `crm_resource --ban` for \
 the active node.|
 |Power loss|The active node loses power. After the failover, it boots and rejoins, and the \
