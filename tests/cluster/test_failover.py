@@ -7,6 +7,7 @@ import contextlib
 from tests.cluster.harness.cluster import Cluster
 from tests.cluster.harness.faults import INJECTORS
 from tests.cluster.harness.scenario import ONE_FENCED_MOVE, ONE_MOVE, scenario
+from tests.cluster.harness.stock_agents import use_instance_role
 
 # This outlasts the longest monitor interval of any stock agent, which is 60 s.
 AWS_OUTAGE_SECONDS = 70
@@ -32,6 +33,27 @@ def test_service_fails_over_after_power_loss(cluster: Cluster) -> None:
     with cluster.expect_no_gap():
         cluster.rejoin()
         cluster.observe()
+
+
+@scenario("web", in_ci=True, downtime_seconds=28, **ONE_MOVE)
+def test_service_fails_over_while_dynamodb_writes_are_slow(cluster: Cluster) -> None:
+    """The survivor's next report arrives before the arbiter has stored its decision."""
+    fault = cluster.aws.faults.set("slow", service="dynamodb", operation="UpdateItem", seconds=0.5)
+    cluster.power_off(cluster.active)
+    cluster.wait_until_served(cluster.standby)
+    assert fault.hits
+
+
+@scenario("web", has_control=True, downtime_seconds=60, **ONE_MOVE)
+def test_service_fails_over_after_role_was_replaced(cluster: Cluster) -> None:
+    """AWS rejects the credentials of a deleted role, although they have not expired."""
+    if cluster.is_control:
+        use_instance_role(cluster.environment)
+    with cluster.world.replace_role():
+        cluster.observe(15)
+    cluster.observe(45)
+    cluster.power_off(cluster.active)
+    cluster.wait_until_served(cluster.standby)
 
 
 @scenario("web", downtime_seconds=32, restarts=1)

@@ -1,4 +1,4 @@
-"""Failovers while Lambda or DynamoDB is down, and the arbiter's return afterward."""
+"""Failovers while Lambda or DynamoDB is failing, and the arbiter's return afterward."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.cluster.test_partitions import merge, partition_until_cluster_reacts
 from tools.lab.deployment import CLUSTER_ID
 from tools.lab.mailbox import Mailbox
 
-ADOPTION_RULE = "R082"
+ADOPTION_REASON = "fallback"
 ONE_MOVE_WITHOUT_DOWN = {**ONE_MOVE, "down_alerts": 0}
 each_outage = pytest.mark.parametrize("aws_service", ["lambda", "dynamodb"])
 
@@ -37,7 +37,7 @@ def expect_adoption(cluster: Cluster, node: str) -> None:
     ]
     entries = json.loads(cluster.run_cli("history", CLUSTER_ID, "--json").stdout)["entries"]
     assert any(
-        each["rule"] == ADOPTION_RULE and f"{node} moved" in each["message"] for each in entries
+        each["rule"] == ADOPTION_REASON and f"{node} moved" in each["message"] for each in entries
     )
     emails = mailbox.receive()
     assert any(f"{node} moved" in email.text for email in emails), emails
@@ -52,6 +52,23 @@ def test_service_fails_over_while_arbiter_is_down(cluster: Cluster, aws_service:
     cluster.power_off(cluster.active)
     cluster.wait_until_served(cluster.standby)
     expect_adoption(cluster, cluster.standby)
+
+
+@scenario("web", downtime_seconds=28, **ONE_MOVE)
+def test_service_fails_over_while_dynamodb_responses_are_lost(cluster: Cluster) -> None:
+    """Each report is stored, so the arbiter appears to work, but it makes no decision."""
+    fault = cluster.aws.faults.set("lost_reply", service="dynamodb", operation="UpdateItem")
+    cluster.power_off(cluster.active)
+    cluster.wait_until_served(cluster.standby)
+    assert fault.hits
+
+
+@scenario("web", downtime_seconds=40, **ONE_MOVE)
+def test_service_fails_over_while_arbiter_is_down_and_ec2_is_slow(cluster: Cluster) -> None:
+    cluster.fail_aws_service("dynamodb")
+    cluster.aws.faults.set("slow", service="ec2", seconds=3.5)
+    cluster.power_off(cluster.active)
+    cluster.wait_until_served(cluster.standby)
 
 
 @each_outage
@@ -172,6 +189,17 @@ def test_arbiter_adopts_move_during_partition(cluster: Cluster, aws_service: str
     expect_adoption(cluster, cluster.standby)
     with cluster.expect_no_gap():
         merge(cluster)
+
+
+@scenario("three-nodes", has_control=True, downtime_seconds=35, **ONE_MOVE)
+def test_majority_takes_ip_if_outage_follows_partition(cluster: Cluster) -> None:
+    """The active node stops the service when it loses quorum, but can no longer report that."""
+    cluster.partition(cluster.active)
+    cluster.observe(3.5)  # The active node reports that it is serving in a partition.
+    cluster.fail_aws_service("dynamodb")
+    cluster.wait_until_served(*(node for node in cluster.nodes if node != cluster.active))
+    cluster.restore_aws()
+    cluster.rejoin()
 
 
 @scenario("clone", restarts=1, down_alerts=0)

@@ -106,11 +106,15 @@ def test_standby_node_takes_over_from_isolated_active_node(cluster: Cluster) -> 
     cluster.wait_until_served(cluster.standby)
 
 
-@scenario("web", has_control=True, downtime_seconds=42, **ONE_MOVE)
+@scenario("web", has_control=True, downtime_seconds=20, **ONE_MOVE)
 def test_service_fails_over_after_partition_and_power_loss(cluster: Cluster) -> None:
+    """The node that serves clients loses power. With `awseip`, that is the former standby node."""
     partition_until_cluster_reacts(cluster)
-    cluster.power_off(cluster.active)
-    cluster.wait_until_served(cluster.standby)
+    cluster.observe(2)
+    cluster.wait_until_served()
+    serving_node = str(cluster.world.holder())
+    cluster.power_off(serving_node)
+    cluster.wait_until_served(*(node for node in cluster.nodes if node != serving_node))
 
 
 @scenario(

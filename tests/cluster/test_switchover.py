@@ -247,6 +247,16 @@ def test_service_returns_if_target_dies(cluster: Cluster) -> None:
         cluster.wait_until_unbanned()
 
 
+@scenario("web", downtime_seconds=21, moves=2, restarts=2)
+def test_service_returns_promptly_if_target_dies_just_after_move(cluster: Cluster) -> None:
+    """Only a move during a split-brain gives the new active node extra time to report."""
+    assert cluster.request_move("--no-wait").returncode == 0
+    cluster.wait(lambda: cluster.world.holder() == cluster.standby, "the IP moves")
+    cluster.observe(0.2)
+    cluster.power_off(cluster.standby)
+    cluster.wait_until_served(cluster.active)
+
+
 @scenario("two-ips", downtime_seconds=44, moves=2, restarts=1)
 def test_service_returns_if_start_fails_on_target(cluster: Cluster) -> None:
     cluster.get_service(SlowService).break_start(cluster.standby)
@@ -359,3 +369,28 @@ def test_crash_of_primary_during_switchover_loses_no_write(cluster: Cluster) -> 
     cluster.service.crash(cluster.active)
     cluster.wait_until_served(cluster.standby)
     cluster.wait_until_idle()
+
+
+@scenario("slow-clone", has_control=True, downtime_seconds=15, **ONE_MOVE)
+def test_ip_leaves_clone_instance_that_is_stopping(cluster: Cluster) -> None:
+    cluster.get_service(SlowService).set_delay(cluster.active, "stop", 30)
+    cluster.set_standby_mode(cluster.active, "on")
+    cluster.wait_until_served(cluster.standby)
+    cluster.set_standby_mode(cluster.active, "off")
+
+
+@pytest.mark.parametrize(
+    "setting",
+    ["property set maintenance-mode", "resource meta website maintenance"],
+    ids=["cluster", "resource"],
+)
+@scenario("web", has_control=True, downtime_seconds=5, moves=1)
+def test_manual_move_in_maintenance_mode_is_not_reversed(cluster: Cluster, setting: str) -> None:
+    """Pacemaker runs no monitors, so it keeps showing the service on the old node."""
+    cluster.run(f"pcs {setting}=true")
+    cluster.observe(12)  # The agents poll Pacemaker every 10 s.
+    cluster.run("nginx -c /etc/nginx/nginx.conf", cluster.standby)
+    cluster.world.associate(cluster.standby, cluster.followed_resource)
+    cluster.service.crash(cluster.active)
+    cluster.observe(35)
+    cluster.run(f"pcs resource refresh --force; pcs {setting}=false")

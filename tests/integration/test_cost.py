@@ -16,7 +16,7 @@ from eip_arbiter.arbitration.history import build_entry
 from eip_arbiter.aws.dynamodb import encode_item
 from eip_arbiter.aws.records import to_map
 from eip_arbiter.aws.state_item import encode_state_for_nodes
-from eip_arbiter.decision.models import ClusterState, Membership, get_report_versions
+from eip_arbiter.decision.models import ClusterState, Membership
 from eip_contract.report import MAX_NODES, MAX_RESOURCES, NodeReport, ResourceState
 from eip_contract.service import MAX_SERVICE_ENTRIES, ServiceInstance, ServiceStatus
 
@@ -56,19 +56,20 @@ def test_steady_state_heartbeat_costs_only_one_dynamodb_call(
     assert count_operations(cluster, since) == {"UpdateItem": 2}
 
 
-def test_planned_failover_costs_two_state_writes_one_ec2_call_one_history_write_and_one_event(
+def test_planned_failover_costs_one_read_four_writes_one_ec2_call_and_one_event(
     aws: AwsEmulator, cluster: Cluster
 ) -> None:
     cluster.settle_on_n1()
     since = aws.journal.now()
     cluster.send(cluster.report("n1", for_ms=0, public_ips=(cluster.public_ip,)))
     granted = cluster.send(cluster.claims("n2", lost=()))
-    assert rules(granted) == ["R061", "R061"]
+    assert rules(granted) == ["resource-stopped", "resource-stopped"]
     cluster.send(cluster.runs("n2"))
     assert cluster.world.holder() == "n2"
     reports = 3
     assert count_operations(cluster, since) == {
-        "UpdateItem": reports + 2,
+        "GetItem": 1,
+        "UpdateItem": reports + 3,  # The grant, the result of the move, and the outbox cleanup.
         "AssociateAddress": 1,
         "PutItem": 1,
         "PutEvents": 1,
@@ -80,12 +81,7 @@ def is_notified_after_move(cluster: Cluster, since: float) -> bool:
     """Return True if the event was sent after all calls that the move depends on."""
     operation_names = [call.operation for call in cluster.calls(since)]
     move = operation_names.index("AssociateAddress")
-    return operation_names[move : move + 4] == [
-        "AssociateAddress",
-        "PutItem",
-        "UpdateItem",
-        "PutEvents",
-    ]
+    return operation_names[move : move + 3] == ["AssociateAddress", "UpdateItem", "PutEvents"]
 
 
 def test_repeated_claims_add_only_their_own_writes_to_failover_from_dead_holder(
@@ -99,7 +95,8 @@ def test_repeated_claims_add_only_their_own_writes_to_failover_from_dead_holder(
         reports += 1
     assert reports >= 3
     assert count_operations(cluster, since, "local") == {
-        "UpdateItem": reports + 2,
+        "GetItem": 1,
+        "UpdateItem": reports + 3,  # The grant, the result of the move, and the outbox cleanup.
         "AssociateAddress": 1,
         "PutItem": 1,
     }
@@ -223,7 +220,9 @@ def build_largest_cluster() -> ClusterState:
         addresses={name: builders.address(resource=name) for name in names},
         membership=Membership(tuple(node.instance_id for node in nodes)),
     )
-    return replace(state, outbox=(build_entry(state, None, builders.NOW, "R070", "a message"),))
+    return replace(
+        state, outbox=(build_entry(state, None, builders.NOW, "active-node-silent", "a message"),)
+    )
 
 
 def test_largest_cluster_fits_in_an_item_and_in_the_response_that_an_agent_accepts() -> None:
@@ -234,7 +233,7 @@ def test_largest_cluster_fits_in_an_item_and_in_the_response_that_an_agent_accep
 
 
 def test_removal_of_the_largest_cluster_fits_in_an_update_expression(local: LocalArbiter) -> None:
-    """No other write changes as many attributes, or depends on more reports."""
+    """No other write changes as many attributes."""
     state, requests = build_largest_cluster(), list[dict[str, Any]]()
 
     def record(params: dict[str, Any], **_: Any) -> None:
@@ -242,7 +241,7 @@ def test_removal_of_the_largest_cluster_fits_in_an_update_expression(local: Loca
 
     events, name = local.dynamodb.meta.events, "provide-client-params.dynamodb.UpdateItem"
     events.register(name, record)
-    local.arbiter.store.write(state, state.cleared("new"), get_report_versions(state, state.nodes))
+    local.arbiter.store.write(state, state.cleared("new"))
     events.unregister(name, record)
     (request,) = requests
     assert len(request["UpdateExpression"]) < MAX_EXPRESSION_BYTES / 2

@@ -127,5 +127,5 @@ def test_each_function_logs_its_own_request_id_and_the_location_of_the_caller(
     (granted,) = [line for line in lines(moved) if line["message"] == "Address granted"]
     fields = ("cluster", "resource", "address", "active_node", "term", "rule", "step")
     values = [granted[name] for name in fields]
-    assert values == [cluster.id, "eip", cluster.public_ip, "n2", 2, "R061", "grant"]
+    assert values == [cluster.id, "eip", cluster.public_ip, "n2", 2, "resource-stopped", "grant"]
     assert "n2" in granted["details"]

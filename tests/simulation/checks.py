@@ -13,11 +13,11 @@ class Check(enum.Enum):
 
     # Safety, which applies at all times.
     TERMS_INCREASE = "I1: terms only increase, and each term has one holder"
-    REPORTING_HOLDER_KEEPS_IP = "I2: a holder has 3 s to respond after each claim that is stored"
+    REPORTING_HOLDER_KEEPS_IP = "I2: a holder has 3 s to respond after each claim that was read"
     HEALTHY_HOLDER_KEEPS_IP = "I2: a holder that really serves and reports keeps its IP"
     OUTAGE_MOVES_NOTHING = "I10: the arbiter leaves the IP to such a holder after an outage"
     GRANT_HAS_CLAIM = "I3: each grant rests on a fresh claim, a witness, or the target's own move"
-    WITNESS_IS_CURRENT = "I3: a witness never overrules a newer report of the target"
+    WITNESS_IS_CURRENT = "I3: a witness never overrules a newer report that the arbiter has read"
     GRANT_GOES_TO_MEMBER = "I8: a clone of a node never gets an IP"
     REPORT_IS_FOR_OWN_CLUSTER = "I8: a report is stored only for its sender's cluster"
     UNTAGGED_MEMBER_STAYS = "a member that loses its tag stays registered"
@@ -35,7 +35,7 @@ class Check(enum.Enum):
 
     # The fallback, which is also checked at all times.
     FALLBACK_FOLLOWS_PACEMAKER = "I3: a node takes an IP only as a member that may run the resource"
-    FALLBACK_HAS_CAUSE = "I11: a node takes an IP only if the arbiter is silent or fails to move it"
+    FALLBACK_HAS_CAUSE = "I11: a node takes an IP only if the arbiter is silent or does not move it"
     CLONE_NEVER_MOVES_IP = "I8: a clone of a node never takes an IP"
     FALLBACK_IN_TIME = "I12: the IP soon reaches the service during an outage of the arbiter"
     SHORT_OUTAGE_MOVES_NOTHING = "I10: a claimant that was refused waits for two minutes"
@@ -55,6 +55,9 @@ class Check(enum.Enum):
     REQUEST_IN_TIME = "the target of a failover request soon serves"
     ONE_MOVE_PER_FAULT = "I7: one fault moves each IP at most once"
     DOWN_ALERT_IN_TIME = "a lasting outage opens a DOWN alert in time"
+
+    # The deadline for the death of the active node while AWS's responses are slow or lost.
+    IMPAIRED_TAKEOVER_IN_TIME = "the IP reaches the service in one move, while both faults continue"
 
 
 class Violation(NamedTuple):

@@ -12,7 +12,15 @@ from functools import partial
 from eip_arbiter.decision.models import Phase
 
 from tests.simulation.checks import Check, Violation
-from tests.simulation.faults import KINDS, Effect, Fault, Scope
+from tests.simulation.faults import (
+    DEATHS,
+    KINDS,
+    NEEDS_FALLBACK,
+    TAKEOVER_LIMITS,
+    Effect,
+    Fault,
+    Scope,
+)
 from tests.simulation.model.clock import EPOCH_SECONDS
 from tests.simulation.model.node import Node
 from tests.simulation.model.pacemaker import Stack
@@ -103,6 +111,10 @@ class _EpisodeRun:
         world, outcome = self._world, self._outcome
         moves_before, grants_before = world.observer.moves.copy(), world.observer.grants.copy()
         lasting = self._run_faults()
+        if len(self._faults) == 2:
+            # Without stickiness, Pacemaker may move the service back after the node has returned.
+            outcome.moves = max((world.observer.moves - moves_before).values(), default=0)
+            self._check_impaired_takeover(*self._faults)
         is_recovered = self._await_service()
         for end in lasting:
             end()
@@ -249,6 +261,20 @@ class _EpisodeRun:
             served_at = outcome.first_served_at.get(world.nodes[fault.node].name, math.inf)
             seconds = Limit.FAILOVER_REQUEST.seconds + world.plan.options.start_seconds
             self._require(Check.REQUEST_IN_TIME, served_at - fault.at <= seconds, details)
+
+    def _check_impaired_takeover(self, impairment: Fault, death: Fault) -> None:
+        """Check the takeover if the active node was dead while responses were slow or lost."""
+        limit, outcome = TAKEOVER_LIMITS.get(impairment.kind), self._outcome
+        if limit is None or death.kind not in DEATHS or death.node != 0:
+            return
+        is_possible = self._world.plan.has_fallback or impairment.kind not in NEEDS_FALLBACK
+        ends_together = death.at + death.seconds == impairment.at + impairment.seconds
+        if is_possible and ends_together:
+            is_in_time = outcome.serving_at_end and outcome.delay_seconds <= limit.seconds
+            details = f"{death.kind} during {impairment.kind}: {outcome}"
+            self._require(
+                Check.IMPAIRED_TAKEOVER_IN_TIME, is_in_time and outcome.moves == 1, details
+            )
 
     def _find_effect(self, fault: Fault) -> Effect:
         """Return what a single fault may do to the clients of this cluster."""

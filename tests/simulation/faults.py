@@ -13,10 +13,11 @@ from typing import TYPE_CHECKING, Any
 
 from eip_contract.validation import MAX_COUNTER
 
-from tests.simulation.model.error_rates import ErrorKind
+from tests.simulation.model.error_rates import ErrorKind, Service
 from tests.simulation.model.node import Node
 from tests.simulation.model.pacemaker import Stack
 from tests.simulation.model.ports import ObservedStore
+from tools.lab.limits import Limit
 
 if TYPE_CHECKING:
     from tests.simulation.world import World
@@ -60,6 +61,7 @@ class Scope(enum.Enum):
     OUTAGE = "the arbiter receives no report from any node"
     UNRELIABLE = "any report may be lost or late, so that a healthy node can appear silent"
     HIDDEN = "AWS may differ from the arbiter's state until the reconciler has run"
+    SLOW_EC2 = "each EC2 call of the arbiter or a node may last until its timeout"
 
 
 Injector = Callable[["World", Node, float], Iterator[None]]
@@ -468,3 +470,49 @@ _add_errors(
     Scope.HIDDEN,
     {"ec2_error": 0.4, "ec2_lost_reply": 0.5, "ec2_late": 0.5, "ec2_slow": 0.5},
 )
+
+
+# Slow responses and lost responses. Unlike the errors above, they affect every call, and every call
+# takes effect. A retry therefore does not help, and the service still appears to be up.
+
+
+def _add_delay(service: Service, scope: Scope, max_seconds: float) -> None:
+    """Define a fault that delays each call by `Fault.amount` times `max_seconds`."""
+
+    def inject(world: World, _node: Node, amount: float) -> Iterator[None]:
+        delays = world.region.error_rates.delays[service]
+        delays.append(amount * max_seconds)
+        yield
+        delays.remove(amount * max_seconds)
+
+    KINDS[f"slow_{service}"] = Kind(inject, Effect.NONE, scope)
+
+
+# DynamoDB and EC2 respond just within the arbiter's timeouts. A later response is a lost response.
+_add_delay("dynamodb", Scope.NONE, 0.95)
+_add_delay("ec2", Scope.SLOW_EC2, 4.0)
+_add_delay("lambda", Scope.UNRELIABLE, 4.0)
+_add_errors("lost_dynamodb_write_responses", Scope.UNRELIABLE, {"dynamodb_write_timeout": 1})
+_add_errors(
+    "lost_dynamodb_responses",
+    Scope.UNRELIABLE,
+    {"dynamodb_write_timeout": 1, "dynamodb_read_timeout": 1},
+)
+_add_errors("lost_ec2_write_responses", Scope.SLOW_EC2, {"ec2_lost_reply": 1})
+_add_errors("lost_ec2_responses", Scope.SLOW_EC2, {"ec2_lost_reply": 1, "ec2_read_timeout": 1})
+_add_errors("lost_lambda_responses", Scope.NONE, {"url_timeout": 1})
+
+TAKEOVER_LIMITS = {
+    "slow_dynamodb": Limit.SLOW_DYNAMODB_TAKEOVER,
+    "slow_ec2": Limit.SLOW_TAKEOVER,
+    "slow_lambda": Limit.SLOW_TAKEOVER,
+    "lost_dynamodb_write_responses": Limit.LOST_RESPONSE_TAKEOVER,
+    "lost_dynamodb_responses": Limit.LOST_RESPONSE_TAKEOVER,
+    "lost_ec2_write_responses": Limit.LOST_RESPONSE_TAKEOVER,
+    "lost_ec2_responses": Limit.LOST_RESPONSE_TAKEOVER,
+    "lost_lambda_responses": Limit.LOST_RESPONSE_TAKEOVER,
+}
+"""How long clients may wait for the IP if the active node dies during each of these faults."""
+NEEDS_FALLBACK = ("lost_dynamodb_write_responses", "lost_dynamodb_responses")
+"""The faults among them during which the arbiter cannot take a lease."""
+DEATHS = ("power_loss", "instance_stop")

@@ -8,7 +8,7 @@ import math
 import random
 from dataclasses import dataclass, field
 
-from tests.simulation.faults import KINDS, Effect, Fault
+from tests.simulation.faults import DEATHS, KINDS, TAKEOVER_LIMITS, Effect, Fault
 from tests.simulation.model.pacemaker import Fencing, Options
 from tools.lab.limits import Limit
 
@@ -78,6 +78,7 @@ def make_plan(seed: int) -> Plan:
         _make_witness: 4,
         _make_partition_with_outage: 3,
         _make_move_during_outage: 4,
+        _make_move_while_impaired: 4,
         _make_split_brain: 2,
         _make_doubtful_member: 2,
         _make_unfinished_move: 1,
@@ -154,6 +155,16 @@ def _make_move_during_outage(rng: random.Random, size: int) -> Episode:
         at, node = rng.uniform(0, seconds - 10), rng.randrange(size)
         faults.append(Fault(name, at, rng.uniform(5, 30), node, rng.random()))
     return _drop_conflicts_with_clones(faults)
+
+
+def _make_move_while_impaired(rng: random.Random, _size: int) -> Episode:
+    """Return slow or lost responses of AWS, during which the active node fails. Usually it dies."""
+    name = rng.choice(DEATHS if rng.random() < 0.7 else _MOVES)
+    at, seconds = rng.uniform(0, 20), rng.uniform(60, 70)
+    return (
+        Fault(rng.choice(list(TAKEOVER_LIMITS)), 0.0, at + seconds, amount=rng.uniform(0.3, 1.0)),
+        Fault(name, at, seconds, 0, rng.random()),
+    )
 
 
 def _make_split_brain(rng: random.Random, size: int) -> Episode:

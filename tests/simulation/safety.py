@@ -83,6 +83,7 @@ class SafetyObserver:
         self.down_opened_at = NEVER
         self.down_seconds = self._served_seconds = 0.0
         self._stored: dict[str, StoredReport] = {}
+        self._all_stored: defaultdict[str, list[StoredReport]] = defaultdict(list)
         self._owners: dict[str, str] = {}
         self._granted: set[tuple[AddressId, int, str]] = set()
         self._visited_at: dict[tuple[AddressId, str], float] = {}
@@ -200,6 +201,7 @@ class SafetyObserver:
 
     def on_table_replaced(self) -> None:
         self._stored.clear()
+        self._all_stored.clear()
         self.fallback.moves_to_record.clear()
         self.stored_requests.clear()
         self.open_outages.clear()
@@ -212,6 +214,7 @@ class SafetyObserver:
         elif table is self._world.region.store:
             _, sent_at = self.sent[report.instance_id, report.incarnation, report.seq]
             self._stored[report.instance_id] = StoredReport(report, sent_at, self._loop.now)
+            self._all_stored[report.instance_id].append(self._stored[report.instance_id])
             if report.instance_id in self._world.clone_ids and report.pending_claims:
                 self._world.verdicts.evaluated.add(Check.GRANT_GOES_TO_MEMBER)
 
@@ -252,16 +255,25 @@ class SafetyObserver:
             is_allowed = is_retagged and (was_silent or was_unheard)
             self._require(Check.UNTAGGED_MEMBER_STAYS, is_allowed, f"{node.name} was removed")
 
+    @property
+    def _read_at(self) -> float:
+        """When the running invocation last received the state from the table."""
+        invocation = get_invocation()
+        return invocation.snapshot_at if invocation else self._loop.now
+
+    def _find_read_report(self, instance_id: str | None) -> StoredReport | None:
+        """Return a node's newest report, except those stored between the read and the commit."""
+        newest_first = reversed(self._all_stored[instance_id or ""])
+        return next((each for each in newest_first if each.stored_at <= self._read_at), None)
+
     def _is_fresh(self, stored: StoredReport) -> bool:
         # The interval is capped, so that an agent cannot loosen the check.
         interval = min(stored.report.next_report_within_ms / 1000, Limit.HEARTBEAT.seconds)
         lifetime = 2 * interval + Limit.CLAIM_MARGIN.seconds + self._clock_error
-        # The commit can be slow, so the age counts when the invocation read the state.
-        invocation = get_invocation()
-        decided_at = invocation.snapshot_at if invocation else self._loop.now
         delay = stored.stored_at - stored.sent_at - TIMESTAMP_SECONDS - self._clock_error
         is_punctual = delay <= Limit.LATE_REPORT.seconds or self.was_recent(Scope.UNRELIABLE)
-        return decided_at - stored.stored_at <= lifetime and is_punctual
+        # The commit can be slow, so the age counts when the invocation read the state.
+        return self._read_at - stored.stored_at <= lifetime and is_punctual
 
     @property
     def _clock_error(self) -> float:
@@ -285,6 +297,7 @@ class SafetyObserver:
             if stored.shows_on(resource, own.report.node_name) and self._is_fresh(stored)
         ]
         self._require(Check.GRANT_HAS_CLAIM, witnesses, f"{grant} without a claim or a witness")
+        own = self._find_read_report(new.holder)
         if own and witnesses and own.report.resources[resource].state in ("stopped", "failed"):
             lead = max(each.sent_at for each in witnesses) - own.sent_at
             details = f"{grant}, which reported a stop {-lead:.1f} s after the witness's report"
@@ -292,7 +305,7 @@ class SafetyObserver:
 
     def _check_takeover(self, before: ClusterState, old: Address, new: Address) -> None:
         """Check a grant that takes an IP from one node and gives it to another."""
-        holder, stored = self._world.find_node(old.holder), self._stored.get(old.holder or "")
+        holder, stored = self._world.find_node(old.holder), self._find_read_report(old.holder)
         if not holder or not stored or self._may_overrule(before, stored, old, new):
             return
         takeover = f"{new.rule} took {new.resource} from {holder.name}"
@@ -312,7 +325,7 @@ class SafetyObserver:
         self, before: ClusterState, holder: StoredReport, old: Address, new: Address
     ) -> bool:
         """Return True if the new holder wins even against a holder that claims the IP."""
-        target, stored = self._world.find_node(new.holder), self._stored.get(new.holder or "")
+        target, stored = self._world.find_node(new.holder), self._find_read_report(new.holder)
         addresses = before.addresses.values()
         if any(each.request and each.request.target == new.holder for each in addresses):
             return True
@@ -327,9 +340,13 @@ class SafetyObserver:
         is_holder_fenced = has_fenced and target.name in holder.report.fencing
         old_service = holder.report.resources[old.resource].service
         new_service = stored.report.resources[old.resource].service
+        # Only a holder with quorum gets time to restart its service.
+        restart_ms = Limit.SERVICE_RESTART.seconds * 1000 if holder.report.pacemaker.quorate else 0
         serves_alone = (
             old_service is not None
-            and old_service.interrupted_for_ms >= Limit.SERVICE_RESTART.seconds * 1000
+            and old_service.interrupted_for_ms >= restart_ms
+            and old_service.get_instance(holder.report.node_name, old.resource).state
+            not in ("running", "restarted")
             and new_service is not None
             and new_service.get_instance(target.name, old.resource).state
             in ("running", "restarted")

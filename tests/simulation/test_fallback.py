@@ -24,7 +24,7 @@ def test_node_takes_the_ip_during_an_outage_and_the_arbiter_adopts_the_move(
     plan = replace(PLAN, ips={"web": kind})
     outcome = run_scenario(plan, Fault(outage, 0, 30), Fault(fault, 1, 35))
     assert outcome.first_served_at["n2"] <= 15
-    assert (outcome.moves, outcome.grants) == (1, {"R082": 1})
+    assert (outcome.moves, outcome.grants) == (1, {"fallback": 1})
 
 
 def test_node_that_has_rebooted_during_the_outage_takes_the_ip() -> None:
@@ -49,3 +49,9 @@ def test_node_does_not_wait_for_a_rival_whose_instance_is_stopped() -> None:
         Fault("instance_stop", 25, 25),
     )
     assert run_scenario(PLAN, *faults).serving_at_end == "n2"
+
+
+def test_majority_does_not_wait_for_a_rival_that_must_stop_without_quorum() -> None:
+    faults = Fault("partition", 0, 40), Fault("lambda_outage", 2, 38)
+    outcome = run_scenario(replace(PLAN, size=3), *faults)
+    assert (outcome.serving_at_end, outcome.grants) == ("n2", {"fallback": 1})

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from tests.simulation.checks import Check
-from tests.simulation.episodes import run_scenario
+from tests.simulation.episodes import run_episode, run_scenario
 from tests.simulation.faults import Fault
 from tests.simulation.model.pacemaker import Options
 from tests.simulation.plans import OUTAGE_SECONDS, Plan
@@ -17,12 +19,25 @@ GROUP = Plan(options=Options(("eip", "vip", "web")), ips={"eip": "elastic", "vip
 
 def test_all_ips_of_a_group_follow_a_switchover() -> None:
     outcome = run_scenario(GROUP, Fault("switchover", seconds=20, node=1))
-    assert (outcome.serving_at_end, outcome.grants) == ("n2", {"R020": 2})
+    assert (outcome.serving_at_end, outcome.grants) == ("n2", {"failover-request": 2})
 
 
 def test_forced_failover_moves_the_ip_in_a_split_brain_and_the_merge_keeps_it_there() -> None:
     outcome = run_scenario(Plan(), Fault("partition", 0, 30), Fault("failover", 10, 15, 1, 1.0))
     assert (outcome.serving_at_end, outcome.moves, outcome.downtime_seconds) == ("n2", 1, 0)
+
+
+def test_forced_failover_to_a_slow_node_in_a_split_brain_moves_the_ip_once() -> None:
+    """The request favors n2, while only n1 runs the whole service for 40 s."""
+    plan = Plan(options=Options(("eip", "web")), ips={"eip": "elastic"})
+    faults = Fault("partition", 0, 70, node=1), Fault("failover", 10, 55, node=1, amount=1.0)
+    with open_world(plan) as world:
+        run_episode(world, ())
+        world.pacemaker.options = replace(plan.options, start_seconds=40.0)
+        outcome = run_episode(world, faults)
+        assert not world.verdicts.violations
+    assert outcome.first_served_at["n2"] > 30
+    assert (outcome.serving_at_end, outcome.moves) == ("n2", 1)
 
 
 def test_standby_node_takes_over_when_the_active_node_dies_in_a_split_brain() -> None:
@@ -34,7 +49,7 @@ def test_standby_node_takes_over_when_the_active_node_dies_in_a_split_brain() ->
 def test_node_that_is_fenced_but_powered_on_loses_the_ip() -> None:
     plan = Plan(options=Options(fencing="network"))
     outcome = run_scenario(plan, Fault("broken_fencing", 0, 25), Fault("partition", 0, 25))
-    assert (outcome.serving_at_end, outcome.grants) == ("n2", {"R063": 1})
+    assert (outcome.serving_at_end, outcome.grants) == ("n2", {"fenced": 1})
 
 
 def test_switchover_that_ec2_denies_returns_the_service_to_its_ip() -> None:
@@ -57,7 +72,7 @@ def test_unfinished_move_does_not_resume_to_a_node_that_has_died() -> None:
 
 def test_clones_get_no_ip_even_if_all_members_are_down() -> None:
     faults = Fault("clone", 0, 50, amount=1.0), Fault("power_loss_everywhere", 10, 40)
-    assert "R070" not in run_scenario(Plan(), *faults).grants
+    assert "active-node-silent" not in run_scenario(Plan(), *faults).grants
 
 
 @pytest.mark.parametrize("kind", ["ban_everywhere", "power_loss_everywhere"])

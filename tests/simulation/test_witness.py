@@ -24,18 +24,18 @@ FAILED_START = (
 @pytest.mark.parametrize("size", [2, 3, 5])
 def test_planned_move_reaches_a_node_whose_agent_is_dead(size: int) -> None:
     outcome = run_scenario(Plan(size=size), DEAD_TARGET, Fault("standby_mode", 5, 20))
-    assert (outcome.serving_at_end, outcome.grants) == ("n2", {"R062": 1})
+    assert (outcome.serving_at_end, outcome.grants) == ("n2", {"witness": 1})
     assert outcome.delay_seconds <= Limit.TAKEOVER.seconds
 
 
 def test_third_node_is_the_witness_after_the_active_node_loses_power() -> None:
     outcome = run_scenario(Plan(size=3), DEAD_TARGET, Fault("power_loss", 5, 25))
-    assert (outcome.serving_at_end, outcome.grants) == ("n2", {"R062": 1})
+    assert (outcome.serving_at_end, outcome.grants) == ("n2", {"witness": 1})
 
 
 def test_delayed_witness_does_not_move_the_ip_to_a_node_whose_start_has_failed() -> None:
     outcome = run_scenario(Plan(options=Options(start_seconds=2.0)), *FAILED_START)
-    assert "R062" not in outcome.grants
+    assert "witness" not in outcome.grants
 
 
 def test_witness_does_not_take_the_ip_from_a_node_that_serves_in_another_partition() -> None:

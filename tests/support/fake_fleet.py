@@ -171,7 +171,7 @@ def build_fleet_after_failover() -> FakeFleet:
     facts = HistoryFacts(node="n2", previous_node="n1", reason="n1 stopped reporting (3.1 s)")
     text = f"n2 gets 203.0.113.10 (eip): {facts.reason}"
     entries = (
-        HistoryEntry("web", 41, "eip", 8, at_ms, "grant", text, {}, "R070", facts),
+        HistoryEntry("web", 41, "eip", 8, at_ms, "grant", text, {}, "active-node-silent", facts),
         HistoryEntry(
             "web", 38, "*", 0, at_ms - 5 * DAY_MS, "update",
             "web is no longer silenced (by alice)", {}, "silence",
@@ -189,7 +189,7 @@ def build_fleet_after_failover() -> FakeFleet:
     at = {
         "holder": N2,
         "term": 8,
-        "rule": "R070",
+        "rule": "active-node-silent",
         "changed_at_ms": at_ms + 31,
         "ip": "203.0.113.10",
     }

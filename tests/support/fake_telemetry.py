@@ -6,13 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-NO_CHANGE_MESSAGES = frozenset(
-    {
-        "No action taken",
-        "Decision superseded by a newer state",
-        "Move superseded before it was confirmed",
-    }
-)
+NO_CHANGE_MESSAGES = frozenset({"No action taken", "Result of an EC2 call discarded"})
 """The INFO messages of steps that neither moved an address nor wrote a history entry."""
 
 
@@ -36,7 +30,7 @@ class FakeTelemetry:
 
     def info(self, message: str, **fields: Any) -> None:
         kind = "kept" if message in NO_CHANGE_MESSAGES else "decided"
-        self.records.append((kind, fields.get("rule", ""), format_log_line(message, fields)))
+        self.records.append((kind, fields.get("rule") or "", format_log_line(message, fields)))
 
     def warning(self, message: str, **fields: Any) -> None:
         self.records.append(("refused", "", format_log_line(message, fields)))

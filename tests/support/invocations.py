@@ -63,7 +63,7 @@ def _id(payload: Any) -> Any:
 
 
 def rules(invocation: Invocation) -> list[str]:
-    """Return the rule IDs in an invocation's log lines, in order."""
+    """Return the names of the reasons in an invocation's log lines, in order."""
     return [line.data["rule"] for line in invocation.logs if line.data and "rule" in line.data]
 
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
+from eip_arbiter.decision.models import Address
 from eip_arbiter.ports import Committed, Store
 
 from tests.support.cluster_driver import Cluster
@@ -20,6 +22,16 @@ def changes_of_place(cluster: Cluster, since: float) -> list[tuple[str, str]]:
 
 def moved_once_to(cluster: Cluster, node: str, since: float) -> bool:
     return changes_of_place(cluster, since) == [(ASSOCIATE, cluster.instance(node))]
+
+
+def is_unchanged(cluster: Cluster, before: Address) -> bool:
+    """Return True if `before` is the cluster's only address, apart from the record of a lookup."""
+    (address,) = cluster.snapshot.addresses.values()
+    return before == replace(
+        address,
+        checked_at_ms=before.checked_at_ms,
+        is_location_verified=before.is_location_verified,
+    )
 
 
 def after_the_deadline(local: LocalArbiter) -> None:

@@ -5,6 +5,6 @@ from __future__ import annotations
 from eip_arbiter.decision.models import Policy
 
 
-def are_timeouts_consistent(policy: Policy) -> bool:
-    """Return True if an EC2 call ends before its function, and that before the move's deadline."""
-    return policy.ec2_call_ms < policy.function_timeout_ms < policy.move_timeout_ms
+def are_timeouts_consistent(policy: Policy, function_timeout_ms: int) -> bool:
+    """Return True if an EC2 call ends before its function, and the function before its lease."""
+    return policy.ec2_call_ms < function_timeout_ms < policy.move_timeout_ms

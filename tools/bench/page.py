@@ -100,9 +100,9 @@ measurement continues for 20 s.|
 |Partition and merge|The nodes lose contact, but both reach AWS and the client. Without fencing, \
 they merge 25 s after the standby node tries to take the IP. With fencing, the fenced node is \
 started again after 25 s. The measurement continues for 20 s after both nodes are online.|
-|Partition, then power loss|The node that was active before the partition loses power. Without \
-fencing, that happens as soon as the standby node has started the service too: `awseip` has \
-already taken the IP, while the arbiter has left it in place. With fencing, it happens after \
+|Partition, then power loss|The node that serves the client loses power. Without \
+fencing, that happens 2 s after the standby node has started the service too. By then, `awseip` \
+has moved the IP there, while the arbiter has left it in place. With fencing, it happens after \
 5 s, and the writes of that time are not replicated. After the replica is fenced, neither solution \
 would have a node to fail over to.|
 |Power loss while Lambda or DynamoDB is down|The AWS service fails when the active node loses \

@@ -35,6 +35,7 @@ class Limit(Enum):
 
     # The fallback.
     ARBITER_SILENCE = 5, "how long a report must stay unconfirmed before a node may take an IP"
+    UNOPPOSED_CLAIM = 15, "a node may also take an IP that only it has claimed for this long"
     CLUSTER_VIEW = 15, "how old a node's view may be: one interval plus one command or read"
     RIVAL = 120, "how long a node that was serving in another partition keeps the IP"
     MERGE = 15, "how long that node may still keep the IP after it has become reachable"
@@ -46,6 +47,11 @@ class Limit(Enum):
     FAILOVER_REQUEST = 15, "the target serves this soon, plus the time for the service to start"
     DRIFT_REPAIR = 30, "an Elastic IP returns this soon after a move that bypassed the arbiter"
     ROUTE_REPAIR = 130, "the same for an overlay IP, whose routes only the reconciler reads"
+
+    # How long clients may wait for the IP if the active node dies while AWS is impaired.
+    SLOW_DYNAMODB_TAKEOVER = 10, "the wait if each DynamoDB call takes up to 1 s"
+    SLOW_TAKEOVER = 15, "the wait if each call to Lambda or EC2 takes up to 4 s longer"
+    LOST_RESPONSE_TAKEOVER = 25, "the wait if DynamoDB, Lambda or EC2 loses its responses"
 
     # Recovery after any faults.
     RECOVERY = 45, "clients are served this soon after the last fault has ended"

@@ -31,6 +31,7 @@ EventKind = Literal[
     "fault", "note", "move", "client", "suspicion", "claim", "release", "grant", "decision"
 ]
 _PROTOCOL_KINDS = ("suspicion", "claim", "release", "grant", "decision")
+_LABEL_WIDTH = len("active-node-silent")  # The longest name of a reason.
 _BOLD = "1"
 _COLORS = {"fault": "31", "move": "32", "grant": "33", "decision": "33", "client": "36"}
 
@@ -52,7 +53,7 @@ class Event:
         kind: The type of the event.
         node: The node that reported, received the IP or responded to the client, if any.
         text: The message to print.
-        rule: The ID of the rule behind a grant or decision.
+        rule: The name of the reason for a grant or decision.
         term: The term of a grant.
     """
 
@@ -118,7 +119,7 @@ class Timeline:
                 elapsed = event.at - self._origin
                 prefix = f"{elapsed:6.1f} s"
                 if self.verbosity is Verbosity.VERBOSE:
-                    prefix = f"{elapsed:7.2f} s  {event.rule or event.kind:10}"
+                    prefix = f"{elapsed:7.2f} s  {event.rule or event.kind:{_LABEL_WIDTH}}"
                 self._print(f"{prefix}  {event.text}", _COLORS.get(event.kind))
 
     @contextlib.contextmanager
@@ -183,10 +184,9 @@ class Timeline:
         for line in invocation.logs:
             fields = line.data or {}
             rule, step = str(fields.get("rule", "")), fields.get("step")
-            # "superseded" means that another invocation had a newer report and made the decision.
-            if not rule or fields.get("level") not in ("INFO", "ERROR") or step == "superseded":
+            if not rule or fields.get("level") not in ("INFO", "ERROR"):
                 continue
-            kind: EventKind = "grant" if step in ("grant", "adopted") else "decision"
+            kind: EventKind = "grant" if step == "grant" else "decision"
             # While nothing changes, the arbiter logs the same decision for every report.
             previous_rule = self._swap_value("rule", "" if step == "settled" else rule)
             if kind == "grant" or rule != previous_rule:
@@ -214,7 +214,7 @@ class Timeline:
 
 
 def _describe_log_line(fields: dict[str, Any]) -> str:
-    """Return a rule's explanation, or else the fixed message with its node and details."""
+    """Return a decision's explanation, or else the fixed message with its node and details."""
     if "resource" in fields and "details" in fields and fields.get("step") != "settled":
         return str(fields["details"])
     return ": ".join(str(fields[key]) for key in ("message", "node", "details") if key in fields)

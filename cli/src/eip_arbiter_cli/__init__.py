@@ -5,4 +5,4 @@ validates every request, and print the responses. Only `join` and `leave` also c
 directly.
 """
 
-__version__ = "0.5.0"
+__version__ = "0.6.0"

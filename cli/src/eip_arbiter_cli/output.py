@@ -119,7 +119,7 @@ def render_history(response: Json, *, verbose: bool = False) -> RenderableType:
     """Render a `history` response, which lists the newest entry first.
 
     `verbose` adds two columns. TERM increases each time the arbiter assigns the address to a node.
-    RULE is the ID of the rule that made the decision.
+    RULE is the name of the reason for the decision, such as `active-node-silent`.
     """
     table = _create_table("TIME", "RESOURCE", *(("TERM", "RULE") if verbose else ()), "MESSAGE")
     for entry in response["entries"]:
@@ -212,7 +212,7 @@ def _format_node_row(node: Json) -> list[str]:
 
 
 def _describe_address(address: Json, *, verbose: bool) -> str:
-    """Return the node that an address is assigned to. `verbose` adds the term and the rule ID."""
+    """Return the node that an address is assigned to. `verbose` adds the term and the rule."""
     verb = "is being moved to" if address["phase"] == "moving" else "is assigned to"
     text = f"{format_address(address)} {verb} {address['active_node'] or 'no node'}"
     grant = f"term {address['term']}, rule {address['granted_by'] or 'none'}"

@@ -31,4 +31,4 @@ Terms:
 Names that end in `_at` are monotonic times in seconds.
 """
 
-__version__ = "0.5.0"
+__version__ = "0.6.0"

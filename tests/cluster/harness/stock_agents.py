@@ -50,6 +50,12 @@ esac
 """
 
 
+def use_instance_role(environment: Environment) -> None:
+    """Make the nodes' AWS CLI read its credentials from instance metadata instead of a file."""
+    for node in environment.cluster.nodes:
+        environment.cluster.shell(node, f"sed -i /^aws_/d {_FOLDER}/config")
+
+
 def _prepare_awseip(environment: Environment) -> str:
     address = environment.world.addresses[IP_RESOURCE]
     environment.world.allow_actions(POLICY_NAME, *_ADDRESS_ACTIONS, "ec2:DescribeInstances")

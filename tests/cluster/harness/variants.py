@@ -17,7 +17,13 @@ from tests.cluster.harness.scenario import Case
 from tests.cluster.harness.services.base import Service
 from tests.cluster.harness.services.postgres import BIN_DIR, Postgres
 from tests.cluster.harness.services.redis import Redis
-from tests.cluster.harness.services.web import ClonedNginx, Nginx, SlowService, UnmanagedNginx
+from tests.cluster.harness.services.web import (
+    ClonedNginx,
+    ClonedSlowService,
+    Nginx,
+    SlowService,
+    UnmanagedNginx,
+)
 from tests.cluster.harness.stock_agents import STOCK_AGENTS
 from tools.lab.cluster.network import AWS_INTERFACE
 from tools.lab.deployment import OVERLAY_IP
@@ -155,6 +161,14 @@ VARIANTS: Mapping[str, Variant] = {
         size=3,
         properties={"no-quorum-policy": "stop"},
         followed_resource="nginx-clone",
+    ),
+    "slow-clone": Variant(
+        ClonedSlowService,
+        followed_resource="app-clone",
+        placement=[
+            "constraint colocation add eip with app-clone",
+            "constraint order app-clone then eip",
+        ],
     ),
     "two-ips": replace(
         _SLOW_GROUP,

@@ -115,7 +115,7 @@ class TestQueries:
             ["active", web.public_ip, "running: nginx, eip"],
             ["standby", "-", "stopped"],
         ]
-        assert "term 1, rule R050" in run("status", web.id, "--verbose").out
+        assert "term 1, rule no-active-node" in run("status", web.id, "--verbose").out
 
     @pytest.mark.parametrize("names", [("eip",), ("eip", "nginx")])
     def test_doctor_accepts_any_service_and_names_the_next_check(
@@ -180,11 +180,11 @@ class TestQueries:
         assert (len(rows), "--all" in footer) == (3, True)
 
     def test_rule_and_term_appear_only_with_verbose(self, run: Run, web: Cluster) -> None:
-        assert re.search(r" 1 +R050 ", run("history", web.id, "--verbose").out)
+        assert re.search(r" 1 +no-active-node ", run("history", web.id, "--verbose").out)
         for command in ("history", "status", "doctor", "switchover --dry-run"):
             result = run(*command.split(), web.id)
             assert result.status == 0
-            assert not re.search(r"(?i)\b(R\d{3}|term)\b", result.out + result.err)
+            assert not re.search(r"(?i)\b(no-active-node|rule|term)\b", result.out + result.err)
 
     def test_history_shows_times_in_the_local_time_zone(self, run: Run, web: Cluster) -> None:
         result = run("history", web.id, "--limit", "1")

@@ -82,9 +82,9 @@ def resolve_outage(cluster_id: str) -> list[Notification]:
 
 
 def move_address() -> list[Notification]:
-    moved = address(holder=N2, term=8, rule="R070", changed_at_ms=NOW - 20_000)
+    moved = address(holder=N2, term=8, rule="active-node-silent", changed_at_ms=NOW - 20_000)
     state = snapshot(node(1, None), holding(2), at=moved)
-    facts = HistoryFacts(reason="n1 stopped reporting (3.1 s)")
+    facts = HistoryFacts(reason="n1 stopped reporting")
     grant = HistoryEntry(
         cluster_id="web",
         at_ms=moved.changed_at_ms,
@@ -92,7 +92,7 @@ def move_address() -> list[Notification]:
         resource="eip",
         term=8,
         kind="grant",
-        rule="R070",
+        rule="active-node-silent",
         message="",
         evidence={},
         facts=facts,

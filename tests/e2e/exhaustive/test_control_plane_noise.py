@@ -15,7 +15,7 @@ import pytest
 from eip_arbiter.api.queries import format_summary
 from eip_arbiter.aws.fleet_store import decode_check_item, encode_check_result
 from eip_arbiter.decision import decide
-from eip_arbiter.decision.models import ClusterState, FailoverRequest, RequestOutcome, Update
+from eip_arbiter.decision.models import ClusterState, FailoverRequest, RequestOutcome
 from eip_arbiter.health.models import CheckResult
 from eip_arbiter.reconciler.alerts import update_alerts
 from eip_contract.report import RequestProgress
@@ -51,17 +51,15 @@ def assert_unchanged(compute: Callable[[], dict[str, Any]], noise: Noise, *recor
 
 
 def compute_decisions() -> dict[str, Any]:
-    """Apply the rules to each example."""
+    """Compute the next step of each example."""
     return {
-        name: strip_text(decide(rebuild(each.state), each.resource, POLICY, NOW))
+        name: strip_text(decide(rebuild(each.get_state_after_lookup()), each.resource, POLICY, NOW))
         for name, each in load_scenarios().items()
     }
 
 
 def test_rule_decisions_are_unchanged_by_noise(noise: Noise) -> None:
-    kinds = {kind for kind, _ in get_baseline(compute_decisions).values()}
-    assert kinds == {"Keep", "Update", "Grant", "Resume"}
-    assert_unchanged(compute_decisions, noise, *kinds, "RequestEnd", "LastReport")
+    assert_unchanged(compute_decisions, noise, "Step", "RequestEnd", "LastReport")
 
 
 def compute_request_ends() -> dict[str, Any]:
@@ -76,7 +74,6 @@ def compute_request_ends() -> dict[str, Any]:
     for name, target in targets.items():
         state = snapshot(n1(state="stopped"), target, at=granted)
         decision = decide(state, "eip", POLICY, NOW)
-        assert isinstance(decision, Update)
         results[name] = decision.facts.request_outcome, strip_text(decision)
     return results
 

@@ -21,13 +21,13 @@ from tools.lab.emulator.cloud import AwsEmulator
 Step = Callable[[], object]
 TimedReport = tuple[float, NodeReport]
 """The delay in seconds since the previous step, and the report to send."""
-MOVE_CALLS = ("UpdateItem", "AssociateAddress", "PutItem", "UpdateItem")
-"""The calls of a move: commit the grant, call EC2, write the history, and confirm the move.
-
-A history entry is part of its commit, and is logged at that time.
-"""
-HISTORY_CALLS = ("UpdateItem", "PutItem", "UpdateItem")
-"""The calls of a change without a move: commit, write the history, and clear the outbox."""
+COMMIT_CALLS = ("GetItem", "UpdateItem")
+"""The calls that read the newest state and commit a step, together with its history entry."""
+OUTBOX_CALLS = ("PutItem", "UpdateItem")
+"""The calls that copy an entry to the history and clear the outbox."""
+LOOKUP_CALLS = (*COMMIT_CALLS, "DescribeAddresses", "UpdateItem")
+MOVE_CALLS = (*COMMIT_CALLS, "AssociateAddress", "UpdateItem", *OUTBOX_CALLS)
+HISTORY_CALLS = (*COMMIT_CALLS, *OUTBOX_CALLS)
 
 
 @dataclass(frozen=True)
@@ -63,7 +63,7 @@ def dead_holder(cluster: Cluster, local: LocalArbiter) -> Step:
 
 
 def unfinished_move(cluster: Cluster, local: LocalArbiter) -> Step:
-    local.run_and_crash(after=2, what=dead_holder(cluster, local))
+    local.run_and_crash(after=3, what=dead_holder(cluster, local))
     claim = cluster.claims("n2")
     return lambda: local.deliver(claim, after_seconds=11)
 
@@ -139,8 +139,6 @@ def n2_stays_active(cluster: Cluster) -> Iterator[TimedReport]:
 
 
 DESCRIBE_CALLS = ("UpdateItem", "DescribeInstances", "DescribeAddresses")
-DRIFT_CHECK_CALLS = ("DescribeAddresses",) * 2
-"""The arbiter checks twice, because a description that contradicts an association may be stale."""
 REGISTER_CALLS = (*DESCRIBE_CALLS, "GetItem", "PutItem", "PutItem")
 SCENARIOS = [
     Scenario(
@@ -152,7 +150,7 @@ SCENARIOS = [
     ),
     Scenario("a dead holder", ("UpdateItem", *MOVE_CALLS), dead_holder, n2_keeps_claiming, "n2"),
     Scenario(
-        "an unfinished move is resumed",
+        "an unfinished move is retried",
         ("UpdateItem", "UpdateItem", *MOVE_CALLS),  # A second write records the gap in the reports.
         unfinished_move,
         n2_keeps_claiming,
@@ -160,7 +158,7 @@ SCENARIOS = [
     ),
     Scenario(
         "an address that drifted",
-        ("UpdateItem", "UpdateItem", *DRIFT_CHECK_CALLS, *MOVE_CALLS[1:]),
+        ("UpdateItem", *LOOKUP_CALLS, *MOVE_CALLS),
         drifted_address,
         n1_stays_active,
         "n1",
@@ -174,7 +172,7 @@ SCENARIOS = [
     ),
     Scenario(
         "a failover request is accepted",
-        ("GetItem", "AssociateAddress", *HISTORY_CALLS),
+        ("GetItem", "AssociateAddress", "UpdateItem", *OUTBOX_CALLS),
         failover_requested,
         pacemaker_follows_request,
         "n2",

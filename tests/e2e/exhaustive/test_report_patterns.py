@@ -1,4 +1,4 @@
-"""Checks the rules against every pair of constant report patterns."""
+"""Checks the ranking against every pair of constant report patterns."""
 
 from __future__ import annotations
 

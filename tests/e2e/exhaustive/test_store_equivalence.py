@@ -13,6 +13,7 @@ from eip_arbiter.decision.models import (
     SHUTDOWN_STATES,
     ClusterState,
     FailoverRequest,
+    FailureKind,
     HistoryEntry,
     Phase,
 )
@@ -27,7 +28,6 @@ from tests.integration.store.both_stores import (
     do_nothing,
     in_dynamodb,
     in_memory,
-    list_report_versions,
     report,
 )
 from tests.support import builders
@@ -40,8 +40,7 @@ STEP_WEIGHTS = {
     "record": 4,
     "state": 4,
     "register": 3,
-    "commit": 3,
-    "settle": 2,
+    "commit": 5,
     "members": 1,
     "forget": 1,
     "flush_outbox": 2,
@@ -50,7 +49,7 @@ STEP_WEIGHTS = {
     "history": 1,
 }
 """The weight of each step, chosen so that most steps find the data that they act on."""
-RETRIED_STEPS = ("record", "commit", "settle", "members", "forget")
+RETRIED_STEPS = ("record", "commit", "members", "forget")
 """The steps that consist of one conditional write, which the client may have to retry."""
 
 
@@ -164,17 +163,16 @@ class StorePair:
             else Phase.SETTLED,
             changed_at_ms=self.at_ms,
             deadline_ms=self.at_ms + 9,
-            rule=rng.choice(("R050", "R070")),
+            rule=rng.choice(("no-active-node", "active-node-silent")),
             split_brain_claimant=rng.choice((None, self._instance(1))),
             request=rng.choice(
                 (None, FailoverRequest("o", self._instance(2), True, self.at_ms, NOW))
             ),
             ended_requests=rng.choice(((), ("0123456789abcdef", "0123456789"))),
+            failure=rng.choice((None, *FailureKind)),
+            association_id=rng.choice((None, f"eipassoc-{number}")),
         )
-        report_versions = rng.choice(((), list_report_versions(state)))
-        entry = self._maybe_entry(state, rng)
-        after = state.with_addresses(address).without_entries(self._pick_flushed(rng))
-        return store.write(state, after, report_versions, entry)
+        return store.write(state, state.with_addresses(address), self._maybe_entry(state, rng))
 
     def _maybe_entry(self, state: ClusterState, rng: random.Random) -> HistoryEntry | None:
         return build_history_entry(state, at_ms=self.at_ms) if rng.random() < 0.7 else None
@@ -183,25 +181,6 @@ class StorePair:
         """Pick random outbox entries to treat as flushed, and return their versions."""
         outbox = self.states[-1].outbox if self.states else ()
         return [entry.version for entry in outbox if rng.random() < 0.5]
-
-    def settle(self, store: Store, number: int, rng_state: Any) -> Any:
-        rng = self._restore_rng(rng_state)
-        state = self._pick_state(rng)
-        if state is None:
-            return None
-        address = state.addresses[rng.choice(sorted(state.addresses))]
-        association = rng.choice((None, f"eipassoc-{number}"))
-        return store.confirm_move(
-            state,
-            replace(
-                address,
-                phase=Phase.SETTLED,
-                association_id=association,
-                interface_id=association and f"eni-{number}",
-                changed_at_ms=self.at_ms,
-            ),
-            self._pick_flushed(rng),
-        )
 
     def members(self, store: Store, number: int, rng_state: Any) -> Any:
         rng = self._restore_rng(rng_state)

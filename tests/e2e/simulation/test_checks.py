@@ -15,7 +15,7 @@ from eip_agent.cluster import BeginMove
 from eip_agent.snapshot import SavedState
 from eip_arbiter.decision.models import Membership
 from eip_arbiter.health.outages import Outage
-from eip_arbiter.ports import Ec2Error
+from eip_arbiter.ports import Conflict, Ec2Error
 
 from tests.simulation.checks import Check
 from tests.simulation.episodes import run_episode
@@ -28,7 +28,7 @@ from tests.simulation.world import open_world
 
 CONTEXT = "eip_arbiter.decision.context.RuleContext"
 ARBITER = "eip_arbiter.arbitration.arbiter"
-MOVER = "eip_arbiter.arbitration.mover.Mover"
+STEPS = "eip_arbiter.decision.steps"
 FALLBACK = "eip_agent.fallback"
 PORTS = "tests.simulation.model.ports"
 
@@ -51,14 +51,28 @@ def raising(error: Exception) -> Patch:
     return lambda _original: fail
 
 
-def keep_term(apply_change: Any) -> Any:
-    return lambda address, *args: replace(apply_change(address, *args), term=address.term)
+def keep_term(grant: Any) -> Any:
+    def patched(context: Any, choice: Any) -> Any:
+        step = grant(context, choice)
+        return replace(step, address=replace(step.address, term=context.address.term))
+
+    return patched
 
 
-def use_other_node(associate: Any) -> Any:
-    def patched(mover: Any, state: Any, address: Any, node: Any, _private_ip: str) -> Any:
-        other = next(each for each in state.nodes.values() if each is not node)
-        return associate(mover, state, address, other, other.private_ips[0])
+def conflict_with_reports(write: Any) -> Any:
+    """Let each report that is stored after the arbiter's read cancel the commit."""
+
+    def patched(store: Any, before: Any, *args: Any, **kwargs: Any) -> Any:
+        is_current = store.read(before.cluster_id).nodes == before.nodes
+        return write(store, before, *args, **kwargs) if is_current else Conflict()
+
+    return patched
+
+
+def use_other_node(move: Any) -> Any:
+    def patched(arbiter: Any, state: Any, address: Any) -> Any:
+        other = next(each for each in state.nodes if each != address.holder)
+        return move(arbiter, state, replace(address, holder=other))
 
     return patched
 
@@ -107,12 +121,12 @@ Defect = tuple[dict[str, Patch], tuple[Fault, ...], set[Check]]
 
 DEFECTS: dict[str, Defect] = {
     "a grant keeps the term": (
-        {f"{ARBITER}.apply_change": keep_term},
+        {f"{STEPS}._grant": keep_term},
         STANDBY,
         {Check.TERMS_INCREASE},
     ),
     "the holder gets no time to respond": (
-        {f"{CONTEXT}.is_holder_silent": returning(True)},
+        {"eip_arbiter.decision.ranking.is_holder_silent": returning(True)},
         PARTITION,
         {
             Check.REPORTING_HOLDER_KEEPS_IP,
@@ -152,38 +166,42 @@ DEFECTS: dict[str, Defect] = {
         {Check.UNTAGGED_MEMBER_STAYS},
     ),
     "the call names another node": (
-        {f"{MOVER}._associate": use_other_node},
+        {f"{ARBITER}.Arbiter._move": use_other_node},
         STANDBY,
         {Check.CALL_HAS_GRANT},
     ),
     "a stalled invocation still calls EC2": (
-        {f"{MOVER}._check_time_left": delay(4)},
+        {f"{ARBITER}.Arbiter._check_change_is_safe": delay(4)},
         STANDBY,
         {Check.CALL_MEETS_DEADLINE},
     ),
-    "a move always resumes": (
+    "a move is retried although its target has died": (
         {
-            f"{CONTEXT}.move_blocked_by": lambda _: None,
-            f"{CONTEXT}.is_target_silent": lambda _: False,
-            "eip_arbiter.decision.rules._should_finish_move": lambda _: lambda c: c.is_moving,
+            f"{CONTEXT}.is_running": returning(True),
+            f"{STEPS}.choose_successor": lambda real: lambda c: None if c.is_moving else real(c),
         },
         (Fault("ec2_outage", 0, 55), Fault("standby_mode", 2, 10), Fault("power_loss", 15, 55, 1)),
         {Check.CALL_SPARES_SERVING_NODE},
     ),
     "a move is confirmed without a call": (
-        {f"{MOVER}._associate": returning("eipassoc-1")},
+        {f"{PORTS}.Ec2Port.associate": returning("eipassoc-1")},
         STANDBY,
         {Check.CONFIRMED_MOVE_HAPPENED, Check.SERVICE_RECOVERS},
     ),
     "the IP never moves": (
-        {f"{MOVER}.move": raising(Ec2Error("InternalError", "planted"))},
+        {f"{PORTS}.Ec2Port.associate": raising(Ec2Error("InternalError", "planted"))},
         (Fault("power_loss", seconds=20),),
         {Check.TAKEOVER_IN_TIME},
     ),
     "a takeover is slow": (
-        {f"{CONTEXT}.allowed_silence_ms": returning(10_000)},
+        {"eip_arbiter.decision.silence._get_timeout_ms": returning(10_000)},
         (Fault("power_loss", seconds=20),),
         {Check.TAKEOVER_IN_TIME},
+    ),
+    "each new report cancels a commit": (
+        {f"{PORTS}.ObservedStore.write": conflict_with_reports},
+        (Fault("slow_dynamodb", seconds=30), Fault("power_loss", seconds=30)),
+        {Check.IMPAIRED_TAKEOVER_IN_TIME},
     ),
     "the agent reports a stop": (
         {"eip_agent.snapshot.Snapshot.get_state": returning("stopped")},
@@ -246,6 +264,7 @@ DEFECTS: dict[str, Defect] = {
 
 ARBITER_DOWN = Fault("dynamodb_outage", 0, 45)
 TAKEOVER = (ARBITER_DOWN, Fault("power_loss", 5, 40))
+LOST_RESPONSES = (Fault("lost_dynamodb_write_responses", 0, 40), Fault("power_loss", 0, 40))
 SPLIT_BRAIN = (ARBITER_DOWN, Fault("partition", 5, 70))
 
 FALLBACK_DEFECTS: dict[str, Defect] = {
@@ -278,6 +297,16 @@ FALLBACK_DEFECTS: dict[str, Defect] = {
         (Fault("ec2_outage", 0, 15), Fault("standby_mode", 0, 15)),
         {Check.FALLBACK_HAS_CAUSE},
     ),
+    "a node acts on a claim of less than 15 s": (
+        {f"{FALLBACK}._UNOPPOSED_SECONDS": lambda _: 13.0},
+        LOST_RESPONSES,
+        {Check.FALLBACK_HAS_CAUSE},
+    ),
+    "a node waits for as long as its reports are stored": (
+        {f"{FALLBACK}._UNOPPOSED_SECONDS": lambda _: 1000.0},
+        LOST_RESPONSES,
+        {Check.IMPAIRED_TAKEOVER_IN_TIME},
+    ),
     "a clone uses the saved state of its image": (
         {"tests.simulation.model.node.FileStorage": trust_any_disk},
         (ARBITER_DOWN, Fault("clone", 5, 40, node=1)),
@@ -305,8 +334,8 @@ FALLBACK_DEFECTS: dict[str, Defect] = {
     ),
     "the arbiter treats a node's move as drift": (
         {
-            "eip_arbiter.decision.fallback._list_unrecorded_moves": returning([]),
-            "eip_arbiter.decision.fallback._is_report_awaited": returning(False),
+            f"{STEPS}.choose_successor": returning(None),
+            f"{STEPS}._find_possible_mover": returning(None),
         },
         SPLIT_BRAIN,
         {Check.ARBITER_ADOPTS_MOVE},

@@ -42,5 +42,5 @@ def compute_outcomes() -> dict[str, Any]:
 
 @pytest.mark.parametrize("variant", ["random", "completed request"])
 def test_outcomes_do_not_depend_on_the_text_of_messages(variant: str) -> None:
-    records = "RequestProgress", "RequestEnd", "Grant", "HistoryEntry", "Problem"
+    records = "RequestProgress", "RequestEnd", "Step", "HistoryEntry", "Problem"
     assert_unchanged(compute_outcomes, Noise(VARIANTS[variant]), *records)

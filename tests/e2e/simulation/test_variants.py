@@ -40,7 +40,7 @@ def test_single_fault_meets_its_deadlines(kind: str, cluster: str) -> None:
 @pytest.mark.parametrize("kind", ["power_loss", "cluster_stop", "reboot"])
 def test_fallback_moves_the_ip_once_during_an_outage(kind: str, outage: str, cluster: str) -> None:
     outcome = run_scenario(CLUSTERS[cluster], Fault(outage, 0, 45), Fault(kind, 2, 40))
-    assert (outcome.serving_at_end, outcome.moves, outcome.grants) == ("n2", 1, {"R082": 1})
+    assert (outcome.serving_at_end, outcome.moves, outcome.grants) == ("n2", 1, {"fallback": 1})
 
 
 @pytest.mark.parametrize("kind", ["elastic", "overlay"])
@@ -62,7 +62,7 @@ def test_witness_moves_the_ip_once_although_reports_are_late_duplicated_and_reor
         Fault("delayed_reports", 0, 70, amount=0.4),
         Fault("standby_mode", 10, 60),
     )
-    assert (outcome.serving_at_end, outcome.grants) == ("n2", {"R062": 1})
+    assert (outcome.serving_at_end, outcome.grants) == ("n2", {"witness": 1})
 
 
 @pytest.mark.parametrize("seed", [1, 2])

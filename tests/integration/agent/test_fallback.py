@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from eip_arbiter.decision.models import Policy
 from eip_contract.state import STATE_SORT_KEY, cluster_partition_key, read_status
 
 from tests.support.agent.fake_node import FakeNode, wait_until
@@ -156,6 +157,8 @@ def standby(
 def test_node_moves_the_ip_during_an_outage_and_the_arbiter_adopts_the_move(
     standby: Standby, service: str
 ) -> None:
+    # EC2 lags behind a move, so the arbiter makes no lookup soon after the fixture's move to n1.
+    lookups_resume_at = time.monotonic() + Policy().drift_grace_ms / 1000
     standby.start()
     cluster = standby.cluster
     since = cluster.aws.journal.now()
@@ -167,6 +170,7 @@ def test_node_moves_the_ip_during_an_outage_and_the_arbiter_adopts_the_move(
         standby.wait_for_objection("this node has the IP")
         text = "was last assigned by the arbiter to n1"
         wait_until(lambda: text in standby.node.run_command("status").stdout, text, WAIT_SECONDS)
+        time.sleep(max(0.0, lookups_resume_at - time.monotonic()))
     standby.wait_for_status(lambda status: status["resources"]["eip"]["active_node"] == "n2")
     wait_until(standby.read_recorded_move, "the arbiter has recorded the move")
     wait_until(lambda: not json.loads(standby.state_file.read_text())["moves"], "n2 forgets it")

@@ -44,7 +44,7 @@ def test_accepted_request_is_recorded_before_its_grant(cluster: Cluster) -> None
     cluster.call_api("failover", target="n2", request_id="ops-1", force=True, **AUTHOR)
     cluster.send(cluster.keeps_claiming("n2", lost=()))
     grant, accepted, _ = cluster.call_api("history")["entries"]
-    assert (grant["kind"], grant["rule"]) == ("grant", "R020")
+    assert (grant["kind"], grant["rule"]) == ("grant", "failover-request")
     assert (accepted["kind"], accepted["rule"], accepted["resource"]) == (
         "update",
         "failover",

@@ -28,12 +28,16 @@ class TestHistory:
         assert (accepted["rule"], accepted["kind"], accepted["term"]) == ("failover", "update", 1)
         at_ms = int(datetime.fromisoformat(completed["at"]).timestamp()) * 1000
         assert response["message"] == f"{format_time(at_ms)}: {completed['message']}"
-        assert (completed["rule"], completed["kind"], completed["term"]) == ("R020", "update", 2)
-        assert (moved["rule"], moved["kind"], moved["term"]) == ("R020", "grant", 2)
+        assert (completed["rule"], completed["kind"], completed["term"]) == (
+            "request-ended",
+            "update",
+            2,
+        )
+        assert (moved["rule"], moved["kind"], moved["term"]) == ("failover-request", "grant", 2)
         assert moved["message"] == (
             f"n2 gets {cluster.public_ip} (eip): an operator requested it (request ops-1)"
         )
-        assert (first["rule"], first["term"], first["resource"]) == ("R050", 1, "eip")
+        assert (first["rule"], first["term"], first["resource"]) == ("no-active-node", 1, "eip")
         assert completed["at"] > moved["at"] > first["at"]
 
     def test_history_with_a_limit_makes_one_query(self, aws: AwsEmulator, cluster: Cluster) -> None:

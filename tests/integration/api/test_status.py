@@ -24,9 +24,13 @@ def test_status_of_a_healthy_cluster_shows_addresses_nodes_and_current_rule(
     (address,) = status["addresses"]
     assert (address["resource"], address["address"]) == ("eip", cluster.public_ip)
     assert (address["active_node"], address["active_instance"]) == ("n1", cluster.instance("n1"))
-    assert (address["term"], address["phase"], address["granted_by"]) == (1, "settled", "R050")
+    assert (address["term"], address["phase"], address["granted_by"]) == (
+        1,
+        "settled",
+        "no-active-node",
+    )
     assert (address["request"], address["split_brain"]) == (None, False)
-    assert address["now"]["rule"] == "R999"
+    assert address["now"]["rule"] == "unchanged"
     n1, n2 = sorted(status["nodes"], key=lambda node: str(node["node"]))
     assert (n1["node"], n1["instance"]) == ("n1", cluster.instance("n1"))
     assert (n1["resources"], n2["resources"]) == ({"eip": "started"}, {"eip": "stopped"})

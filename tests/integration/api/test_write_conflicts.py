@@ -75,10 +75,12 @@ def test_action_is_refused_when_every_attempt_conflicts(
     assert cluster.holder == "n1"
 
 
-def test_tombstone_covers_a_report_that_arrives_while_its_node_is_removed(
+def test_report_that_arrives_during_the_removal_of_its_node_does_not_keep_the_node(
     cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
+    local.deliver(cluster.runs("n1", peers=(cluster.instance("n2"),)))
+    local.deliver(cluster.stands_by("n2", peers=(cluster.instance("n1"),)))
     late_report = cluster.stands_by("n2")
     store = ConflictingStore(local, cluster, conflicts=1)
     store.concurrent_write = lambda: local.arbiter.store.record_report(late_report, local.now_ms)
@@ -87,4 +89,6 @@ def test_tombstone_covers_a_report_that_arrives_while_its_node_is_removed(
     arbiter = replace(local.arbiter, store=store)
     local.dispatch({"cluster": cluster.id, **request}, arbiter=arbiter)
 
-    assert cluster.snapshot.tombstones[late_report.instance_id].seq == late_report.seq
+    assert late_report.instance_id not in cluster.snapshot.nodes
+    local.arbiter.on_report(late_report, local.now_ms)  # The copy from the other transport.
+    assert late_report.instance_id not in cluster.snapshot.verified_nodes

@@ -31,7 +31,10 @@ def test_report_fails_and_changes_nothing_if_the_table_is_unavailable(
     assert {call.service for call in cluster.calls(since)} == {"dynamodb"}
 
     aws.faults.clear()
-    assert rules(cluster.send(cluster.claims("n2", lost=()))) == ["R061", "R061"]
+    assert rules(cluster.send(cluster.claims("n2", lost=()))) == [
+        "resource-stopped",
+        "resource-stopped",
+    ]
     assert cluster.world.holder() == "n2"
 
 

@@ -3,33 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import replace
-from typing import Any
 
 from eip_arbiter.decision.models import Phase
-from eip_contract.state import ElasticIp
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.moves import after_the_deadline
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.faults import Fault
-
-
-class StaleOnceProvider:
-    """An Elastic IP provider whose first lookup returns EC2's state as of an earlier time."""
-
-    def __init__(self, local: LocalArbiter, aws: AwsEmulator, as_of: float) -> None:
-        self._ips, self._faults = local.arbiter.providers[ElasticIp.kind], aws.faults
-        self._faults.describe_as_of = as_of
-
-    def locate(self, elastic_ip: ElasticIp, after_ms: int = 0) -> Any:
-        if after_ms:
-            self._faults.describe_as_of = None
-        return self._ips.locate(elastic_ip, after_ms)
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._ips, name)
 
 
 class TestStaleDescriptions:
@@ -66,7 +47,7 @@ class TestStaleDescriptions:
         local.deliver(cluster.runs("n1"))
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
 
-    def test_resumed_move_is_not_confirmed_by_the_previous_association(
+    def test_retried_move_is_not_confirmed_by_the_previous_association(
         self,
         aws: AwsEmulator,
         cluster: Cluster,
@@ -82,10 +63,10 @@ class TestStaleDescriptions:
         aws.faults.describe_as_of = since
         local.clear_records()
         local.deliver(cluster.runs("n1"))
-        assert local.telemetry.get_labels("decided")[0] == "R031"
+        assert local.telemetry.get_labels("decided")[0] == "move-delayed"
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
 
-    def test_resumed_move_is_not_confirmed_by_an_association_older_than_the_last_move(
+    def test_retried_move_is_not_confirmed_by_an_association_older_than_the_last_move(
         self,
         aws: AwsEmulator,
         cluster: Cluster,
@@ -103,33 +84,17 @@ class TestStaleDescriptions:
         after_the_deadline(local)
         aws.faults.describe_as_of = since
         local.deliver(cluster.runs("n1"))
-        assert "R031" in local.telemetry.get_labels("decided")
+        assert "move-delayed" in local.telemetry.get_labels("decided")
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
 
-    def test_drift_is_checked_twice_before_the_address_is_associated_again(
+    def test_stale_lookup_does_not_take_the_address_from_its_holder(
         self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
-        since = aws.journal.now()
         cluster.world.associate("n2")
-        provider = StaleOnceProvider(local, aws, aws.journal.now())
+        aws.faults.describe_as_of = aws.journal.now()
         cluster.world.associate("n1")  # An operator moves the IP away and back again.
-        manual_moves = len(cluster.moves(since))
-        local.wait(65)
-        report = cluster.runs("n1", public_ips=())
-        replace(local.arbiter, providers={ElasticIp.kind: provider}).on_report(report, local.now_ms)
-        assert len(cluster.moves(since)) == manual_moves
-        assert (cluster.address.phase, cluster.address.term) == (Phase.SETTLED, 2)
-        assert local.telemetry.get_labels("count") == [], (
-            "No move may be counted, because nothing moved"
-        )
-
-    def test_second_drift_check_leaves_time_for_the_association(
-        self, cluster: Cluster, local: LocalArbiter
-    ) -> None:
-        """If the check used up the time before the Lambda timeout, the call would never start."""
-        local.settle_on_n1(cluster)
-        cluster.world.associate("n2")
-        local.wait(65)
-        local.arbiter.on_report(cluster.runs("n1", public_ips=()), local.now_ms)
-        assert cluster.world.holder() == "n1"
+        for seconds in (65, 5, 5):
+            local.deliver(cluster.runs("n1", public_ips=()), after_seconds=seconds)
+        assert local.calls.made.count("AssociateAddress") == 1
+        assert (cluster.address.phase, cluster.world.holder()) == (Phase.SETTLED, "n1")

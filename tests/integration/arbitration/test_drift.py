@@ -1,4 +1,4 @@
-"""Tests for rule R080, which restores an address that was moved outside the arbiter."""
+"""Tests for the repair of drift: an address that was moved outside the arbiter."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.support.moves import moved_once_to
 from tools.lab.emulator.cloud import AwsEmulator
 
 
-class TestR080Drift:
+class TestDrift:
     def test_address_is_restored_when_the_holder_reports_that_it_is_missing(
         self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
     ) -> None:
@@ -19,7 +19,7 @@ class TestR080Drift:
         cluster.world.associate("n2")
         since = aws.journal.now()
         local.deliver(cluster.runs("n1", public_ips=()), after_seconds=65)
-        assert local.telemetry.get_labels("decided") == ["R080", "R080"]
+        assert local.telemetry.get_labels("decided") == ["lookup", "drift", "drift"]
         assert (cluster.holder, cluster.address.term) == ("n1", 2)
         assert moved_once_to(cluster, "n1", since)
         local.deliver(cluster.runs("n1"), after_seconds=10)

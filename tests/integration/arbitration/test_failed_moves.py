@@ -7,6 +7,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
+from eip_arbiter.arbitration.arbiter import MIN_CALL_MS
 from eip_arbiter.decision.models import ClusterState, Phase
 from eip_arbiter.ports import Store
 from eip_contract.report import ResourceState
@@ -30,7 +31,7 @@ def test_move_completes_in_the_same_invocation_if_ec2_throttles_once(
     since, throttled = aws.journal.now(), inject_associate_fault("throttle", times=1)
     local.deliver(claim)
     assert throttled.hits == 1
-    assert local.telemetry.get_labels("count") == ["Moves", "MoveTime"]
+    assert local.telemetry.get_labels("count") == ["MoveTime", "Moves"]
     assert (cluster.address.phase, cluster.address.term) == (Phase.SETTLED, 2)
     assert moved_once_to(cluster, "n2", since)
 
@@ -57,7 +58,7 @@ def test_move_waits_for_a_response_that_takes_four_seconds(
     claim, since = local.time_out_n1(cluster), aws.journal.now()
     aws.faults.set("slow", principal="local", operation="AssociateAddress", seconds=4)
     local.deliver(claim)
-    assert local.telemetry.get_labels("count") == ["Moves", "MoveTime"]
+    assert local.telemetry.get_labels("count") == ["MoveTime", "Moves"]
     assert moved_once_to(cluster, "n2", since)
 
 
@@ -74,16 +75,15 @@ def test_function_logs_the_failed_move_before_its_timeout_if_ec2_does_not_respon
     assert [entry["term"] for entry in lines(invocation, "ERROR")] == [2]
 
 
-def test_ec2_call_is_skipped_and_logged_if_the_function_would_time_out_first(
+def test_ec2_call_is_left_to_the_next_report_if_the_function_would_time_out_first(
     cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     claim = local.time_out_n1(cluster)
-    policy = local.arbiter.policy
-    local.arbiter.for_invocation(policy.ec2_call_ms + 499).on_report(claim, local.now_ms)
+    local.arbiter.for_invocation(MIN_CALL_MS - 1).on_report(claim, local.now_ms)
     assert ASSOCIATE not in local.calls.made
-    assert "not enough time for the EC2 call before the function times out" in str(local.telemetry)
-    assert cluster.world.holder() == "n1"
+    local.deliver(cluster.claims("n2", for_ms=3_100))
+    assert cluster.world.holder() == "n2"
 
 
 def test_interrupted_call_keeps_the_full_deadline_even_if_its_retry_is_throttled(
@@ -99,7 +99,7 @@ def test_interrupted_call_keeps_the_full_deadline_even_if_its_retry_is_throttled
     assert remaining_ms == local.arbiter.policy.move_timeout_ms
 
 
-def test_throttled_move_is_resumed_under_the_same_grant_after_two_seconds(
+def test_throttled_move_is_retried_under_the_same_grant_after_two_seconds(
     aws: AwsEmulator,
     cluster: Cluster,
     local: LocalArbiter,
@@ -114,22 +114,21 @@ def test_throttled_move_is_resumed_under_the_same_grant_after_two_seconds(
     assert (cluster.holder, cluster.address.phase) == ("n2", Phase.MOVING)
     local.clear_records()
     local.deliver(cluster.claims("n2"), after_seconds=1.5)
-    assert local.telemetry.get_labels("kept") == ["R030"]
+    assert local.telemetry.get_labels("kept") == ["waiting"]
     assert changes_of_place(cluster, since) == []
     local.deliver(cluster.claims("n2"), after_seconds=1)
-    assert local.telemetry.get_labels("decided")[0] == "R031"
+    assert local.telemetry.get_labels("decided")[0] == "move-delayed"
     assert (cluster.address.phase, cluster.address.term) == (Phase.SETTLED, 2)
     assert moved_once_to(cluster, "n2", since)
     grants = cluster.history("grant")
-    assert [entry["rule"]["S"] for entry in grants] == ["R050", "R070"]
+    assert [entry["rule"]["S"] for entry in grants] == ["no-active-node", "active-node-silent"]
     second = grants[1]["message"]["S"]
     assert second.startswith(f"n2 gets {cluster.public_ip} (eip): n1 stopped")
-    assert second.endswith(" s) (move delayed: RequestLimitExceeded)"), (
-        "Resuming must keep the cause"
-    )
+    (delay,) = cluster.history("update")
+    assert delay["message"]["S"].endswith("to n2 is delayed: RequestLimitExceeded")
 
 
-def test_denied_move_is_logged_counted_and_resumed_later(
+def test_denied_move_is_logged_counted_and_retried_later(
     aws: AwsEmulator,
     cluster: Cluster,
     local: LocalArbiter,
@@ -143,7 +142,7 @@ def test_denied_move_is_logged_counted_and_resumed_later(
     cluster.send(cluster.report("n1"))
     granted = cluster.send(cluster.claims("n2", lost=()))
     assert granted.error is None
-    assert rules(granted) == ["R061"]
+    assert rules(granted)[:2] == ["resource-stopped", "move-delayed"]
     (entry,) = lines(granted, "ERROR")
     assert entry["message"] == "Move failed; will retry"
     assert entry["error"].startswith("UnauthorizedOperation")
@@ -153,12 +152,10 @@ def test_denied_move_is_logged_counted_and_resumed_later(
     assert cluster.world.holder() == "n1"
 
     fault.clear()
-    waiting = cluster.send(cluster.claims("n2", lost=()))
-    assert rules(waiting) == ["R030"]
     after_the_deadline(local)
     local.now_ms = max(local.now_ms, cluster.address.deadline_ms)
     local.deliver(cluster.claims("n2", lost=()))
-    assert local.telemetry.get_labels("decided")[0] == "R031"
+    assert local.telemetry.get_labels("decided")[0] == "move-delayed"
     assert moved_once_to(cluster, "n2", since)
 
 
@@ -179,8 +176,7 @@ def test_move_is_repeated_after_a_lost_response_and_the_address_moves_once(
     after_the_deadline(local)
     local.clear_records()
     local.deliver(cluster.claims("n2"))
-    # The report follows a gap, so storing it takes two calls.
-    assert local.calls.made == [*["UpdateItem"] * 3, ASSOCIATE, "UpdateItem"]
+    assert local.calls.made.count(ASSOCIATE) == 1
     assert cluster.address.phase is Phase.SETTLED
     assert cluster.address.association_id == cluster.moves()[-1].association_id
     assert moved_once_to(cluster, "n2", since)

@@ -92,13 +92,17 @@ class Web(LocalReconciler):
         return [each for each in self.notifier.records if each.detail_type == detail_type]
 
     def list_history(self) -> list[dict[str, Any]]:
-        """Return the history entries of rule R082, newest first."""
+        """Return the history entries of fallback moves, newest first."""
         entries = self.local.query("history", self.cluster)["entries"]
-        return [entry for entry in entries if entry["rule"] == "R082"]
+        return [entry for entry in entries if entry["rule"] == "fallback"]
 
     def assert_adopted_on_n2(self) -> None:
         address = self.cluster.address
-        assert (self.cluster.holder, address.rule, address.phase) == ("n2", "R082", Phase.SETTLED)
+        assert (self.cluster.holder, address.rule, address.phase) == (
+            "n2",
+            "fallback",
+            Phase.SETTLED,
+        )
         assert self.cluster.world.holder() == "n2"
         assert self.cluster.world.moves("eip", self.since) == []
         assert len(self.list_sent(ADDRESS_MOVED)) == 1
@@ -153,9 +157,11 @@ def test_move_is_adopted_although_a_newer_report_arrives_during_the_lookup(web: 
 def test_ip_returns_to_the_old_holder_if_the_mover_has_stopped_the_service(web: Web) -> None:
     web.use_fallback("n2")
     web.deliver(web.report("n2", "stopped"))
-    web.assert_adopted_on_n2()
+    assert [entry["kind"] for entry in web.list_history()] == ["update"]
     web.deliver(web.report("n1", "started"))
-    assert (web.cluster.world.holder(), web.cluster.address.rule) == ("n1", "R061")
+    assert (web.cluster.world.holder(), web.cluster.address.rule) == ("n1", "drift")
+    (moved,) = web.list_sent(ADDRESS_MOVED)
+    assert moved.detail["from"]["node"] == "n2"
     web.run_once(1)
     assert web.cluster.address.fallback_moves, "moves and the tag sync must keep the record"
 
@@ -175,13 +181,13 @@ def test_later_of_two_moves_is_adopted_and_the_earlier_is_recorded(web: Web, fir
 def test_unfinished_move_is_adopted_only_after_its_deadline(web: Web) -> None:
     web.deliver(web.report("n1", "stopped", for_ms=0))
     claim = web.report("n2", "started")
-    web.local.run_and_crash(2, lambda: web.deliver(claim))
+    web.local.run_and_crash(3, lambda: web.deliver(claim))
     assert (web.cluster.holder, web.cluster.address.phase) == ("n2", Phase.MOVING)
     web.use_fallback("n2", outage_seconds=7)
     web.deliver(web.report("n2", "started"))
     assert web.list_history() == []
     web.deliver(web.report("n2", "started"), 3)
-    web.assert_adopted_on_n2()
+    assert (len(web.list_history()), web.cluster.address.phase) == (1, Phase.SETTLED)
 
 
 def test_move_is_adopted_once_a_lagging_lookup_shows_it(web: Web) -> None:
@@ -192,23 +198,17 @@ def test_move_is_adopted_once_a_lagging_lookup_shows_it(web: Web) -> None:
         web.deliver(web.report(node, "started", alone=True, public_ips=()), 0.5)
     assert (web.cluster.holder, web.list_history()) == ("n1", [])
     web.cluster.aws.faults.describe_as_of = None
-    web.deliver(web.report("n2", "started", alone=True))
+    web.deliver(web.report("n2", "started", alone=True), 2)
     web.assert_adopted_on_n2()
 
 
-@pytest.mark.parametrize("is_temporary", [True, False])
-def test_failed_lookup_is_repeated_for_a_limited_time(web: Web, is_temporary: bool) -> None:
+def test_move_is_recorded_and_announced_once_if_the_lookup_fails(web: Web) -> None:
     web.use_fallback("n2")
     web.cluster.aws.faults.set("error", principal="local", operation="DescribeAddresses")
-    web.deliver(web.report("n2", "stopped"))
-    assert web.list_history() == []
-    if is_temporary:
-        web.cluster.aws.faults.clear()
-    for _ in range(2):
-        web.deliver(web.report("n2", "stopped"), 8)
-    assert [entry["kind"] for entry in web.list_history()] == [
-        "grant" if is_temporary else "update"
-    ]
+    for _ in range(5):
+        web.deliver(web.report("n2", "started", alone=True), 1)
+    assert web.cluster.holder == web.cluster.world.holder() == "n2"
+    assert len(web.list_history()) == len(web.list_sent(ADDRESS_MOVED)) == 1
 
 
 def test_removed_node_is_dropped_from_the_recorded_moves(web: Web) -> None:
@@ -231,7 +231,7 @@ def test_forged_move_is_recorded_but_does_not_take_the_ip(web: Web, age_ms: int)
         web.deliver(web.report("n1", "started", alone=True), 0.9)
     assert (web.cluster.world.holder(), web.cluster.address.term) == ("n1", 1)
     (entry,) = web.list_history()
-    assert entry["message"].endswith("but EC2 does not show it there")
+    assert entry["message"].endswith("according to its report only")
     assert web.list_sent(ADDRESS_MOVED) == []
     assert web.local.query("status", web.cluster)["outcome"] == "ok"
 
@@ -367,7 +367,7 @@ def test_failover_after_the_return_does_not_wait_for_the_dead_holder(web: Web) -
     web.local.wait(40)
     for _ in range(4):
         web.deliver(web.report("n2", "started", alone=True), 1)
-    assert (web.cluster.world.holder(), web.cluster.address.rule) == ("n2", "R070")
+    assert (web.cluster.world.holder(), web.cluster.address.rule) == ("n2", "active-node-silent")
 
 
 # Status.

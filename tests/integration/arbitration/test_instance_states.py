@@ -38,12 +38,12 @@ def test_claimant_gets_the_address_immediately_when_the_holder_instance_stops(
 ) -> None:
     cluster.settle_on_n1()
     waiting = cluster.send(cluster.keeps_claiming("n2"))
-    assert rules(waiting) == ["R999"]
+    assert rules(waiting) == ["waiting"]
     since = aws.journal.now()
     invocations = change_instance_state(cluster, "n1", *states)
     assert [invocation.error for invocation in invocations] == [None, None]
     assert cluster.world.holder() == cluster.holder == "n2"
-    assert (cluster.address.rule, cluster.address.term) == ("R060", 2)
+    assert (cluster.address.rule, cluster.address.term) == ("instance-stopped", 2)
     assert [call.operation for call in cluster.calls(since, "Arbitration")].count(
         "AssociateAddress"
     ) == 1
@@ -78,7 +78,7 @@ def test_delayed_state_event_applies_if_the_node_has_not_reported_since(
     local.wait(60 * minutes)
     local.arbiter.on_instance_state(cluster.instance("n1"), "stopping", event_at_ms)
     local.deliver(cluster.claims("n2"))
-    assert (cluster.holder, cluster.address.rule) == ("n2", "R060")
+    assert (cluster.holder, cluster.address.rule) == ("n2", "instance-stopped")
 
 
 def test_delayed_state_event_is_ignored_if_the_node_kept_reporting(
@@ -100,7 +100,7 @@ def test_claim_after_a_state_event_is_granted_immediately(
     since = aws.journal.now()
     change_instance_state(cluster, "n1", "stopping", "stopped")
     assert cluster.moves(since) == [], "The address must not move without a claim"
-    assert rules(cluster.send(cluster.claims("n2"))) == ["R060", "R060"]
+    assert rules(cluster.send(cluster.claims("n2"))) == ["instance-stopped", "instance-stopped"]
     assert cluster.world.holder() == "n2"
 
 
@@ -122,7 +122,7 @@ def test_agent_restart_invalidates_a_state_event(cluster: Cluster, local: LocalA
     local.arbiter.on_instance_state(cluster.instance("n1"), "stopped", local.now_ms)
     local.deliver(cluster.runs("n1", incarnation=2))
     local.deliver(cluster.claims("n2"))
-    assert local.telemetry.get_labels("kept") == ["R999"]
+    assert local.telemetry.get_labels("kept") == ["waiting"]
     assert cluster.world.holder() == "n1"
 
 
@@ -185,4 +185,4 @@ def test_terminated_holder_is_not_removed_while_it_has_the_address(
     local.deliver(replace(cluster.stands_by("n3"), node_name="n1"))
     assert cluster.instance("n1") in cluster.snapshot.nodes
     local.deliver(replace(cluster.claims("n3"), node_name="n1"))
-    assert (cluster.world.holder(), cluster.address.rule) == ("n3", "R060")
+    assert (cluster.world.holder(), cluster.address.rule) == ("n3", "instance-stopped")

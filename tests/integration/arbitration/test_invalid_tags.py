@@ -16,6 +16,7 @@ from eip_contract.state import STATE_SORT_KEY, ElasticIp, cluster_partition_key,
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import LocalReconciler
+from tests.support.moves import is_unchanged
 from tools.lab.emulator.cloud import AwsEmulator
 
 
@@ -92,7 +93,7 @@ class TestAddressTags:
             local_reconciler.local.wait(120)
             local_reconciler.send_heartbeats()
             local_reconciler.run_once(1)
-        assert cluster.address == before
+        assert is_unchanged(cluster, before)
         assert f"tag eip-arbiter:private-ip-index is '{value}'" in local_reconciler.problems
         assert [event.detail["kind"] for event in local_reconciler.notifier.records] == [
             "configuration"

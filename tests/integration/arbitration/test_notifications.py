@@ -62,13 +62,13 @@ def test_move_is_published_once_after_it_settles(
     assert (moved["from"]["node"], moved["active_node"]["node"], moved["rule"]) == (
         "n1",
         "n2",
-        "R061",
+        "resource-stopped",
     )
     assert moved["term"] == 2
     assert moved["message"] == f"{cluster.id}: {cluster.public_ip} moved from n1 to n2."
     assert moved["details"] == "Reason: n1 is not running the resource."
     operations = [call.operation for call in cluster.calls(since)]
-    assert operations[-2:] == ["PutEvents", "UpdateItem"], (
+    assert operations[-4:] == ["PutEvents", "PutItem", "UpdateItem", "UpdateItem"], (
         "The notification must be sent before the next report of n2"
     )
     assert operations.count("PutEvents") == 1
@@ -80,7 +80,7 @@ def test_no_move_is_published_if_the_holder_wrongly_reports_a_missing_address(
     publishing_arbiter.settle_on_n1(cluster)
     for _ in range(4):
         publishing_arbiter.deliver(cluster.runs("n1", public_ips=()), after_seconds=20)
-    assert (cluster.address.rule, cluster.world.holder()) == ("R080", "n1")
+    assert (cluster.address.term, cluster.world.holder()) == (1, "n1")
     assert published_details(bus, cluster) == []
     assert "Moves" not in publishing_arbiter.telemetry.get_labels("count")
 
@@ -157,5 +157,5 @@ def test_simultaneous_moves_are_published_after_both_have_settled(
     publishing_arbiter.deliver(cluster.claims("n1", lost=(), **overrides))
     operations = [call.operation for call in cluster.calls(since, "local")]
     assert operations.count("AssociateAddress") == 2
-    assert operations[operations.index("PutEvents") :] == ["PutEvents", "PutEvents"]
+    assert "AssociateAddress" not in operations[operations.index("PutEvents") :]
     assert sorted(moved["resource"] for moved in published_details(bus, cluster)) == ["eip", "vip"]

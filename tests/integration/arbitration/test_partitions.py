@@ -16,6 +16,9 @@ from tests.support.moves import ASSOCIATE
 @pytest.fixture(autouse=True)
 def _settled(cluster: Cluster, local: LocalArbiter) -> None:
     local.settle_on_n1(cluster)
+    # The IP's last move must precede the partition, or n1 would get extra time to reconnect.
+    local.wait_while_reporting(cluster, cluster.instance("n1"), 60)
+    local.deliver(cluster.runs("n1"))
 
 
 def runs_alone(cluster: Cluster, node: str, fencing: str = "") -> NodeReport:
@@ -43,7 +46,7 @@ def test_fenced_holder_loses_the_ip_and_does_not_get_it_back(cluster: Cluster) -
     run_partition(cluster, 4, n1_shows="failed", n2_shows="down")
     run_partition(cluster, 4, n1_shows="down", n2_shows="down")
     address = cluster.address
-    assert (cluster.world.holder(), address.term, address.rule) == ("n2", 2, "R063")
+    assert (cluster.world.holder(), address.term, address.rule) == ("n2", 2, "fenced")
 
 
 def test_mutual_fencing_does_not_move_the_ip(cluster: Cluster) -> None:
@@ -109,7 +112,7 @@ def test_ip_that_was_moved_to_the_claimant_is_adopted_without_another_move(
     local.clear_records()
     run_partition(cluster, 2)
     address = cluster.address
-    assert (cluster.holder, address.rule, address.phase) == ("n2", "R081", Phase.SETTLED)
+    assert (cluster.holder, address.rule, address.phase) == ("n2", "already-moved", Phase.SETTLED)
     assert address.interface_id == cluster.world.nodes["n2"].interface_id
     assert ASSOCIATE not in local.calls.made
 
@@ -129,4 +132,7 @@ def test_split_brain_has_one_history_entry_for_its_beginning_and_one_for_its_end
     assert cluster.address.split_brain_claimant == cluster.instance("n2")
     local.deliver(cluster.stands_by("n2"))
     assert cluster.address.split_brain_claimant is None
-    assert [entry["rule"]["S"] for entry in cluster.history("update")] == ["R072", "R999"]
+    assert [entry["rule"]["S"] for entry in cluster.history("update")] == [
+        "split-brain",
+        "split-brain-ended",
+    ]

@@ -1,6 +1,6 @@
 """Tests for concurrent invocations of the arbiter.
 
-Each term has one grant and one EC2 call, and each invocation that loses a race logs that it lost.
+Each term has one grant and one EC2 call.
 """
 
 from __future__ import annotations
@@ -24,17 +24,17 @@ from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.faults import Fault
 from tools.lab.emulator.world import CLUSTER_TAG
 
-SUPERSEDED = "Decision superseded by a newer state"
-
 
 class BarrierStore:
-    """A store whose callers wait for each other at a barrier before they call one method."""
+    """A store whose callers wait for each other before their first call of a method."""
 
     def __init__(self, store: Any, method: str, barrier: threading.Barrier) -> None:
         self._store, self._method, self._barrier = store, method, barrier
+        self._arrived: set[threading.Thread] = set()
 
     def __getattr__(self, name: str) -> Any:
-        if name == self._method:
+        if name == self._method and threading.current_thread() not in self._arrived:
+            self._arrived.add(threading.current_thread())
             self._barrier.wait(60)
         return getattr(self._store, name)
 
@@ -59,13 +59,9 @@ def run_concurrently(
 
 
 def assert_one_grant(cluster: Cluster, telemetries: list[FakeTelemetry], since: float) -> None:
-    """Assert that one arbiter granted and made one EC2 call, and that the others logged a loss."""
+    """Assert that one arbiter granted and made one EC2 call."""
     winners = [telemetry for telemetry in telemetries if telemetry.get_labels("count")]
-    assert [telemetry.get_labels("count") for telemetry in winners] == [["Moves", "MoveTime"]]
-    for loser in telemetries:
-        assert loser in winners or (
-            loser.get_labels("kept") == ["R070"] and SUPERSEDED in str(loser)
-        )
+    assert [telemetry.get_labels("count") for telemetry in winners] == [["MoveTime", "Moves"]]
     calls = cluster.aws.journal.calls(since=since, service="ec2")
     assert [call.operation for call in calls] == ["AssociateAddress"]
     assert (cluster.address.term, cluster.address.phase) == (2, Phase.SETTLED)
@@ -113,21 +109,20 @@ def test_concurrent_claims_of_different_nodes_result_in_one_grant(
     assert_one_grant(cluster, telemetries, since)
 
 
-def test_unfinished_move_is_resumed_by_only_one_arbiter(
+def test_unfinished_move_is_retried_by_only_one_arbiter(
     aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     claim = local.time_out_n1(cluster)
-    local.run_and_crash(after=2, what=lambda: local.deliver(claim))
+    local.run_and_crash(after=3, what=lambda: local.deliver(claim))
     local.wait(local.arbiter.policy.move_timeout_ms / 1000)
     state = record_report(local, cluster.claims("n2"))
     since = aws.journal.now()
     telemetries = run_concurrently(local, "write", [lambda arbiter: arbiter.reconcile(state)] * 10)
     assert sorted(telemetry.get_labels("count") for telemetry in telemetries) == [
         *[[]] * 9,
-        ["Moves", "MoveTime"],
+        ["MoveTime", "Moves"],
     ]
-    assert sum(SUPERSEDED in str(telemetry) for telemetry in telemetries) == 9
     calls = [call.operation for call in aws.journal.calls(since=since, service="ec2")]
     assert calls == ["AssociateAddress"]
     assert cluster.granted_terms() == [1, 2]
@@ -143,7 +138,7 @@ def test_concurrent_lambda_invocations_with_claims_make_one_move(
     events = [cluster.put(cluster.claims("n2", lost=())) for _ in range(4)]
     invocations = [cluster.invocations.of_event(event)[0] for event in events]
     assert [invocation.error for invocation in invocations] == [None] * 4
-    assert [rules(item).count("R061") for item in invocations].count(2) == 1
+    assert [rules(item).count("resource-stopped") for item in invocations].count(2) == 1
     assert [call.operation for call in cluster.calls(since)].count("AssociateAddress") == 1
     assert cluster.granted_terms() == [1, 2]
     assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")
@@ -157,8 +152,6 @@ def test_grant_is_superseded_by_a_newer_report_of_the_holder(
     record_report(local, cluster.runs("n1", lost=("n2",)))
     since = aws.journal.now()
     local.arbiter.reconcile(stale_state)
-    assert local.telemetry.get_labels("kept") == ["R070"]
-    assert SUPERSEDED in str(local.telemetry)
     assert cluster.moves(since) == []
     assert (cluster.holder, cluster.address.term) == ("n1", 1)
 
@@ -171,7 +164,6 @@ def test_grant_is_superseded_by_a_newer_report_of_the_claimant(
     record_report(local, cluster.stands_by("n2"))
     since = aws.journal.now()
     local.arbiter.reconcile(stale_state)
-    assert SUPERSEDED in str(local.telemetry)
     assert cluster.moves(since) == []
 
 
@@ -206,14 +198,12 @@ class InterceptingProvider:
     ) -> None:
         self._local, self._callbacks, self._slow = local, [callback], slow
 
-    def associate(
-        self, *arguments: Any, allow_reassociation: bool = True, trust_describe: bool = False
-    ) -> str:
+    def associate(self, *arguments: Any, trust_describe: bool = False) -> str:
         callback = self._callbacks.pop() if self._callbacks else lambda: None
         if self._slow:
             callback()
         association_id = self._local.arbiter.providers[ElasticIp.kind].associate(
-            *arguments, allow_reassociation=allow_reassociation, trust_describe=trust_describe
+            *arguments, trust_describe=trust_describe
         )
         if not self._slow:
             callback()
@@ -252,8 +242,8 @@ def test_denial_is_stored_after_a_write_conflict_unless_the_move_was_superseded(
     replace(local.arbiter, providers={ElasticIp.kind: provider}).on_report(claim, local.now_ms)
     assert "MoveFailed" in local.telemetry.get_labels("count")
     address = cluster.address
-    expected = ("n1", 3, 0) if is_superseded else ("n2", 2, 2)
-    assert (cluster.holder, address.term, address.denied_term) == expected
+    expected = ("n1", 3, False) if is_superseded else ("n2", 2, True)
+    assert (cluster.holder, address.term, address.is_denied) == expected
 
 
 class TestChangeBetweenGrantAndConfirmation:
@@ -286,7 +276,7 @@ class TestChangeBetweenGrantAndConfirmation:
         self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         self.fail_over(local, cluster, during_move=lambda: move_back_to_n1(local, cluster))
-        assert "Move superseded" in str(local.telemetry)
+        assert "Result of an EC2 call discarded" in str(local.telemetry)
         address = cluster.address
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
         assert (address.phase, address.term) == (Phase.SETTLED, 3)
@@ -321,99 +311,18 @@ def long_running(local: LocalArbiter) -> Arbiter:
     return local.arbiter.for_invocation(local.timeouts_ms["Reconciler"])
 
 
-class TestLateCallAfterNewerMove:
-    def fail_over_with_late_call(
-        self, local: LocalArbiter, cluster: Cluster, *, then: Callable[[], object]
-    ) -> None:
-        """Fail over from n1 to n2, and move the IP back to n1 while the EC2 call is delayed."""
-        local.settle_on_n1(cluster)
-        claim = local.time_out_n1(cluster)
-
-        def move_back() -> None:
-            move_back_to_n1(local, cluster)
-            then()
-
-        slow = InterceptingProvider(local, move_back, slow=True)
-        arbiter = replace(long_running(local), providers={ElasticIp.kind: slow})
-        arbiter.on_report(claim, local.now_ms)
-
-    def test_invocation_that_made_the_late_call_moves_the_address_back(
-        self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
-    ) -> None:
-        since = aws.journal.now()
-        self.fail_over_with_late_call(local, cluster, then=local.clear_records)
-        address = cluster.address
-        assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
-        assert (address.phase, address.term) == (Phase.SETTLED, 3)
-        assert address.association_id == cluster.moves()[-1].association_id
-        targets = [
-            m.to_instance for m in cluster.moves(since) if m.from_interface != m.to_interface
-        ]
-        assert targets[-2:] == [cluster.instance("n2"), cluster.instance("n1")]
-        message = cluster.history("update")[-1]["message"]["S"]
-        assert message.endswith("a late EC2 call from an earlier move displaced it; moving it back")
-        assert cluster.granted_terms() == [1, 2, 3]
-        assert cluster.snapshot.outbox == ()
-
-    def test_holder_report_restores_the_address_if_the_lookup_fails(
-        self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
-    ) -> None:
-        def break_address_lookup() -> None:
-            aws.faults.set("lost_reply", principal="local", operation="DescribeAddresses")
-
-        self.fail_over_with_late_call(local, cluster, then=break_address_lookup)
-        assert "Address lookup failed" in str(local.telemetry)
-        assert (cluster.holder, cluster.world.holder()) == ("n1", "n2")
-        aws.faults.clear()
-        local.deliver(cluster.runs("n1", public_ips=()), after_seconds=65)  # Ends the request.
-        local.deliver(cluster.runs("n1", public_ips=()))
-        assert cluster.world.holder() == "n1", "The holder's report must restore the address"
-
-
-class TestLateCallDuringNewerMove:
-    def test_newer_move_is_repeated_by_its_own_invocation_only(
-        self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
-    ) -> None:
-        """A failover's slow call for n2 takes effect after the IP was moved back to n1.
-
-        If both invocations called EC2 under the newer term, the later call could take effect
-        after a subsequent term has settled.
-        """
-        local.settle_on_n1(cluster)
-        claim = local.time_out_n1(cluster)
-        called, late_call_done = threading.Event(), threading.Event()
-        states: list[ClusterState] = []
-
-        def wait_for_late_call() -> None:
-            called.set()
-            assert late_call_done.wait(30)
-
-        def claim_on_n1() -> None:
-            provider = InterceptingProvider(local, wait_for_late_call)
-            arbiter = replace(local.arbiter, providers={ElasticIp.kind: provider})
-            states.append(arbiter.on_report(cluster.claims("n1", lost=()), local.now_ms))
-
-        newer_move = threading.Thread(target=claim_on_n1)
-
-        def start_newer_move() -> None:
-            local.deliver(cluster.stands_by("n2"))
-            local.wait(local.arbiter.policy.move_timeout_ms / 1000 + 0.1)
-            newer_move.start()
-            assert called.wait(30)
-            local.wait(0.5)
-
-        late_provider = InterceptingProvider(local, start_newer_move, slow=True)
-        since = aws.journal.now()
-        replace(long_running(local), providers={ElasticIp.kind: late_provider}).on_report(
-            claim, local.now_ms
-        )
-        assert cluster.world.holder() == "n2", "The late call must have moved the address to n2"
-        assert (cluster.address.term, cluster.address.phase) == (3, Phase.MOVING)
-        assert len(cluster.moves(since)) == 2, "Expected only the late call and the newer call"
-        late_call_done.set()
-        newer_move.join(30)
-        assert [state.addresses["eip"].phase for state in states] == [Phase.SETTLED]
-        assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
-        assert (cluster.address.term, cluster.address.phase) == (3, Phase.SETTLED)
-        message = cluster.history("update")[-1]["message"]["S"]
-        assert message.endswith("displaced it; the current move will be repeated")
+@pytest.mark.parametrize("is_lookup_failing", [False, True])
+def test_holder_report_restores_the_address_after_a_late_call(
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter, is_lookup_failing: bool
+) -> None:
+    """A failover's slow call for n2 takes effect after the IP was moved back to n1."""
+    local.settle_on_n1(cluster)
+    claim = local.time_out_n1(cluster)
+    slow = InterceptingProvider(local, lambda: move_back_to_n1(local, cluster), slow=True)
+    replace(long_running(local), providers={ElasticIp.kind: slow}).on_report(claim, local.now_ms)
+    assert (cluster.holder, cluster.world.holder()) == ("n1", "n2")
+    if is_lookup_failing:
+        aws.faults.set("lost_reply", principal="local", operation="DescribeAddresses")
+    local.wait(local.arbiter.policy.drift_grace_ms / 1000)
+    local.deliver(cluster.runs("n1", public_ips=()))
+    assert (cluster.world.holder(), cluster.address.rule) == ("n1", "drift")

@@ -56,15 +56,10 @@ def test_reconciler_moves_the_elastic_ip_back_from_the_primary_private_ip(
     assert associated_private_ip(aws, second_ip_cluster) == n1.private_ips[0], (
         "EC2's data may be stale"
     )
-    local_reconciler.run_once()
+    local_reconciler.run_after_reports(second_ip_cluster.runs("n1"))
     assert associated_private_ip(aws, second_ip_cluster) == n1.private_ips[1]
-    assert (second_ip_cluster.holder, second_ip_cluster.address.term) == ("n1", 1)
-    entry = second_ip_cluster.history("update")[0]
-    assert entry["rule"]["S"] == "R031"
-    assert entry["message"]["S"] == (
-        f"{second_ip_cluster.public_ip} is being moved back to n1: "
-        f"EC2 showed it on {n1.private_ips[0]} instead of {n1.private_ips[1]}"
-    )
+    assert (second_ip_cluster.holder, second_ip_cluster.address.term) == ("n1", 2)
+    assert second_ip_cluster.history()[-1]["rule"]["S"] == "drift"
 
 
 @pytest.fixture

@@ -58,8 +58,8 @@ def seconds_until_moved(cluster: Cluster, local: LocalArbiter, delay_seconds: fl
     return (local.now_ms - started_ms) / 1000
 
 
-@pytest.mark.parametrize("delay_seconds", [1.6, 3.0, 5.0])
-def test_move_is_resumed_after_two_seconds_when_the_function_had_no_time_to_call_ec2(
+@pytest.mark.parametrize("delay_seconds", [3.1, 5.0])
+def test_move_is_retried_after_two_seconds_when_the_function_had_no_time_to_call_ec2(
     cluster: Cluster, local: LocalArbiter, delay_seconds: float
 ) -> None:
     local.settle_on_n1(cluster)
@@ -78,14 +78,11 @@ def test_move_completes_when_every_invocation_is_delayed(
     assert seconds_until_moved(cluster, local, delay_seconds=1.6) <= 6
 
 
-def test_repair_is_resumed_after_two_seconds_when_only_a_read_from_ec2_failed(
+def test_drift_is_repaired_from_instance_metadata_if_the_lookup_fails(
     aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     cluster.world.associate("n2")
-    fault = aws.faults.set("error", principal="local", operation="DescribeAddresses")
+    aws.faults.set("error", principal="local", operation="DescribeAddresses")
     local.deliver(cluster.runs("n1", public_ips=()), after_seconds=65)
-    assert (cluster.address.phase, cluster.world.holder()) == (Phase.MOVING, "n2")
-    fault.clear()
-    local.deliver(cluster.runs("n1", public_ips=()), after_seconds=2)
     assert cluster.world.holder() == "n1"

@@ -44,33 +44,24 @@ def test_move_waits_while_the_target_does_not_run_the_service(
     assert local.telemetry.get_labels("count") == [], "no failed move is counted"
 
 
-def test_move_resumes_when_the_previous_node_reports_stopped(
-    throttled_cluster: Cluster, local: LocalArbiter
+@pytest.mark.parametrize("ec2_state", ["stopped", "terminated"])
+def test_move_completes_as_soon_as_the_target_runs_the_service_again(
+    throttled_cluster: Cluster, local: LocalArbiter, ec2_state: str
 ) -> None:
     local.deliver(throttled_cluster.stands_by("n2"))
-    local.deliver(throttled_cluster.stands_by("n1"))
-    assert throttled_cluster.world.holder() == "n2"
-
-
-def test_move_resumes_when_ec2_shows_the_previous_node_as_stopped(
-    throttled_cluster: Cluster, local: LocalArbiter
-) -> None:
-    local.deliver(throttled_cluster.stands_by("n2"))
-    local.arbiter.on_instance_state(throttled_cluster.instance("n1"), "stopped", local.now_ms)
-    assert throttled_cluster.world.holder() == "n2"
-
-
-@pytest.mark.parametrize(("ec2_state", "location"), [("stopped", "n1"), ("terminated", "n2")])
-def test_move_waits_if_the_previous_node_could_have_restarted_without_reporting(
-    throttled_cluster: Cluster, local: LocalArbiter, ec2_state: str, location: str
-) -> None:
-    local.deliver(throttled_cluster.stands_by("n2"))
-    event_at_ms = local.now_ms
-    local.deliver(throttled_cluster.stands_by("n2"), after_seconds=60)
-    local.arbiter.on_instance_state(throttled_cluster.instance("n1"), ec2_state, event_at_ms)
-    assert throttled_cluster.world.holder() == location
+    local.arbiter.on_instance_state(throttled_cluster.instance("n1"), ec2_state, local.now_ms)
+    assert throttled_cluster.world.holder() == "n1"
     local.deliver(throttled_cluster.claims("n2"))
     assert throttled_cluster.world.holder() == "n2"
+
+
+def test_waiting_move_does_not_hide_that_no_node_runs_the_service(
+    throttled_cluster: Cluster, local: LocalArbiter
+) -> None:
+    for _ in range(8):
+        local.deliver(throttled_cluster.stands_by("n2"), after_seconds=9)
+        local.deliver(throttled_cluster.stands_by("n1"))
+    assert local.query("status", throttled_cluster)["state"] == "down"
 
 
 def test_move_keeps_waiting_when_the_stopped_target_reports_an_unknown_state(
@@ -79,7 +70,7 @@ def test_move_keeps_waiting_when_the_stopped_target_reports_an_unknown_state(
     local.deliver(throttled_cluster.stands_by("n2"))
     local.deliver(throttled_cluster.stands_by("n2", state="unknown"))
     assert throttled_cluster.world.holder() == "n1"
-    assert len(throttled_cluster.history("update")) == 1, "the wait is recorded once"
+    assert len(throttled_cluster.history("update")) == 1, "the delay is recorded once"
     local.deliver(throttled_cluster.claims("n2"))
     assert throttled_cluster.world.holder() == "n2"
 
@@ -91,7 +82,7 @@ def test_move_waits_when_ec2_shows_the_target_as_stopped(
     assert throttled_cluster.world.holder() == "n1"
 
 
-def test_move_is_not_resumed_from_a_state_read_before_the_target_stopped(
+def test_move_is_not_retried_from_a_state_read_before_the_target_stopped(
     throttled_cluster: Cluster, local: LocalArbiter
 ) -> None:
     read_earlier = throttled_cluster.snapshot
@@ -137,7 +128,6 @@ def test_cluster_is_down_when_the_ip_has_reached_the_stopped_target(
     local.deliver(cluster.stands_by("n2", public_ips=public_ips), after_seconds=70)
     if not ip_in_metadata:
         local_reconciler.run_once(1)
-    assert cluster.address.phase is Phase.MOVING
     assert local.call_api({"action": "status", "cluster": cluster.id})["severity"] == "critical"
 
 
@@ -159,5 +149,5 @@ def test_late_call_is_not_repaired_toward_a_node_that_has_stopped(
     replace(long_running(local), providers={ElasticIp.kind: slow}).on_report(claim, local.now_ms)
     assert cluster.world.holder() == "n2", "n2 may be serving without being able to report it"
 
-    local.deliver(cluster.claims("n1", lost=()), after_seconds=2)
+    local.deliver(cluster.runs("n1", public_ips=()), after_seconds=16)
     assert cluster.world.holder() == "n1"

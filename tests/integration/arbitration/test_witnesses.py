@@ -39,7 +39,7 @@ def test_ip_follows_the_service_to_a_node_without_an_agent_and_back(
     cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.deliver(cluster.stands_by("n1", active_on=("n2",)), after_seconds=5)
-    assert (cluster.world.holder(), cluster.address.rule) == ("n2", "R062")
+    assert (cluster.world.holder(), cluster.address.rule) == ("n2", "witness")
     # The new report of n3 has an old view, which must not move the IP back.
     old = cluster.stands_by("n3", active_on=("n1",))
     local.deliver(replace(old, pacemaker=replace(old.pacemaker, age_ms=8_000)), after_seconds=3)

@@ -74,8 +74,8 @@ class TestOneLostResponse:
         claim = local.time_out_n1(cluster)
         drop_responses(first_call)
         local.deliver(claim)
-        assert local.telemetry.get_labels("decided") == ["R070", "R070"]
-        assert local.telemetry.get_labels("count") == ["Moves", "MoveTime"]
+        assert local.telemetry.get_labels("decided") == ["active-node-silent", "active-node-silent"]
+        assert local.telemetry.get_labels("count") == ["MoveTime", "Moves"]
         assert (cluster.address.phase, cluster.world.holder()) == (Phase.SETTLED, "n2")
         assert cluster.snapshot.outbox == ()
 
@@ -157,12 +157,10 @@ class TestHistoryWriteFails:
         assert "History write failed; will retry" in str(local.telemetry)
         aws.faults.clear()
         local.clear_records()
-        local.deliver(cluster.runs("n2"), after_seconds=8.5)
-        assert local.calls.made == ["UpdateItem"], "the first invocation may still be running"
         local.deliver(cluster.runs("n2"), after_seconds=1)
-        assert local.calls.made[1:] == ["UpdateItem", "PutItem", "UpdateItem"]
+        assert local.calls.made == ["UpdateItem", "PutItem", "UpdateItem"]
         assert cluster.granted_terms() == [1, 2]
-        assert cluster.history("grant")[-1]["rule"]["S"] == "R070"
+        assert cluster.history("grant")[-1]["rule"]["S"] == "active-node-silent"
         local.clear_records()
         local.deliver(cluster.runs("n2"), after_seconds=1)
         assert local.calls.made == ["UpdateItem"]
@@ -176,7 +174,7 @@ class TestHistoryWriteFails:
         local.deliver(cluster.claims("n2", lost=()))
         assert history_messages(cluster) == []
         grant, accepted, _ = local.query("history", cluster)["entries"]
-        assert (grant["rule"], accepted["rule"]) == ("R020", "failover")
+        assert (grant["rule"], accepted["rule"]) == ("failover-request", "failover")
         assert accepted["message"].endswith(" (by alice: “kernel update”)")
 
 
@@ -195,4 +193,4 @@ def test_two_commands_in_the_same_millisecond_keep_their_order_in_the_history(
         local.wait(-0.1)
     assert len(set(times_ms)) == 1
     entries = local.query("history", cluster)["entries"]
-    assert [entry["rule"] for entry in entries] == ["cancel", "failover", "R050"]
+    assert [entry["rule"] for entry in entries] == ["cancel", "failover", "no-active-node"]

@@ -156,19 +156,28 @@ class TestReadiness:
         for _ in range(2):
             reports = cluster.runs("n1"), cluster.stands_by("n2")
             assert local_reconciler.run_after_reports(*reports, seconds=20)["not_ready"] == 0
-        local_reconciler.local.wait(60)
-        local_reconciler.send_heartbeats()
-        assert local_reconciler.run_once(1)["not_ready"] == 1
+        assert cluster.address.term == 1
+        local_reconciler.run_after_reports(cluster.runs("n1"), cluster.stands_by("n2"))
+        assert cluster.address.rule == "drift"
 
-    def test_drift_is_reported_with_interface_from_ec2(
+    def test_drift_is_repaired_before_the_holder_notices_it(
+        self, local_reconciler: LocalReconciler, cluster: Cluster
+    ) -> None:
+        cluster.world.associate("n2")
+        local_reconciler.run_after_reports(cluster.runs("n1"), cluster.stands_by("n2"))
+        assert (cluster.world.holder(), local_reconciler.problems) == ("n1", "")
+
+    def test_unrepaired_drift_is_reported_with_interface_from_ec2(
         self, local_reconciler: LocalReconciler
     ) -> None:
         local_reconciler.local.wait(60)
         local_reconciler.send_heartbeats()
-        local_reconciler.cluster.world.associate("n2")
-        local_reconciler.run_once(1)
+        cluster = local_reconciler.cluster
+        local_reconciler.local.deliver(cluster.runs("n1", externally_managed=("eip",)))
+        cluster.world.associate("n2")
+        local_reconciler.run_once(3)
         interface = local_reconciler.cluster.world.nodes["n2"].interface_id
-        assert local_reconciler.problems == (
+        assert local_reconciler.problems.startswith(
             f"{local_reconciler.cluster.public_ip} was moved away from n1 outside the arbiter: "
             f"EC2 showed it on {interface} 0 s ago."
         )
@@ -221,7 +230,7 @@ class TestWithoutReports:
     ) -> None:
         local.deliver(cluster.report("n1"))
         # The invocation crashes after two writes: storing the claim and committing the grant.
-        local.run_and_crash(2, lambda: local.deliver(cluster.keeps_claiming("n2", lost=())))
+        local.run_and_crash(3, lambda: local.deliver(cluster.keeps_claiming("n2", lost=())))
         assert (cluster.address.phase, cluster.world.holder()) == (Phase.MOVING, "n1")
         local_reconciler.run_once(30)
         assert (cluster.address.phase, cluster.world.holder()) == (Phase.SETTLED, "n2")

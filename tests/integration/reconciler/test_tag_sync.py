@@ -14,6 +14,7 @@ from eip_contract.report import ReportRejected
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import LocalReconciler
+from tests.support.moves import is_unchanged
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.world import CLUSTER_TAG, PRIVATE_IP_INDEX_TAG, RESOURCE_TAG
 
@@ -152,7 +153,7 @@ class TestNodeSync:
         untag(ec2, local_reconciler.cluster.instance("n1"))
         local_reconciler.local.deliver(local_reconciler.cluster.report("n1"))
         local_reconciler.local.run_and_crash(
-            2,
+            3,
             lambda: local_reconciler.local.deliver(
                 local_reconciler.cluster.keeps_claiming("n2", lost=())
             ),
@@ -206,7 +207,8 @@ class TestAddressSync:
             local_reconciler.local.wait(120)
             local_reconciler.send_heartbeats()
             local_reconciler.run_once(1)
-        assert (cluster.snapshot.addresses, cluster.moves(since)) == ({"eip": before}, [])
+        assert is_unchanged(cluster, before)
+        assert cluster.moves(since) == []
         assert [
             notification.detail["kind"] for notification in local_reconciler.notifier.records
         ] == ["configuration"]
@@ -307,7 +309,7 @@ class TestAddressSync:
             local_reconciler.local.wait(120)
             local_reconciler.send_heartbeats()
             local_reconciler.run_once(1)
-        assert local_reconciler.cluster.snapshot.addresses == before
+        assert is_unchanged(local_reconciler.cluster, before["eip"])
         assert "have the same eip-arbiter:resource" in local_reconciler.problems
         assert [
             notification.detail["kind"] for notification in local_reconciler.notifier.records

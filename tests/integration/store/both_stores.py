@@ -17,7 +17,6 @@ from eip_arbiter.decision.models import (
     HistoryEntry,
     HistoryFacts,
     Phase,
-    ReportVersion,
 )
 from eip_arbiter.ports import Store
 from eip_contract.report import NodeReport
@@ -158,15 +157,7 @@ def build_history_entry(state: ClusterState, **changes: Any) -> HistoryEntry:
         "grant",
         "why",
         {},
-        "R070",
+        "active-node-silent",
         HistoryFacts(node="n1"),
     )
     return replace(entry, **changes)
-
-
-def list_report_versions(state: ClusterState) -> tuple[ReportVersion, ...]:
-    return tuple(
-        ReportVersion(node.instance_id, node.report.incarnation, node.report.seq)
-        for node in state.nodes.values()
-        if node.report
-    )

@@ -23,7 +23,6 @@ from tests.integration.store.both_stores import (
     build_history_entry,
     build_unheld_address,
     do_nothing,
-    list_report_versions,
     read,
     report,
 )
@@ -146,101 +145,18 @@ def test_commit_raises_the_version_and_a_report_does_not(
 def test_commit_conflicts_with_another_commit(subject: Subject, stored_state: ClusterState) -> None:
     write_address(subject.store, stored_state, build_grant(stored_state, "vip"))
     assert isinstance(
-        write_address(
-            subject.store,
-            stored_state,
-            build_grant(stored_state),
-            list_report_versions(stored_state),
-        ),
+        write_address(subject.store, stored_state, build_grant(stored_state)),
         Conflict,
     )
 
 
-def test_commit_conflicts_when_a_report_that_it_depends_on_was_replaced(
+def test_commit_succeeds_although_a_newer_report_has_arrived(
     subject: Subject, cluster_id: str, stored_state: ClusterState
 ) -> None:
-    subject.store.record_report(report(cluster_id, 2, seq=2), NOW)
-    assert isinstance(
-        write_address(
-            subject.store,
-            stored_state,
-            build_grant(stored_state),
-            list_report_versions(stored_state),
-        ),
-        Conflict,
-    )
-    n1_versions = tuple(
-        s for s in list_report_versions(stored_state) if s.instance_id == builders.N1
-    )
-    assert isinstance(
-        write_address(subject.store, stored_state, build_grant(stored_state), n1_versions),
-        Committed,
-    )
-
-
-def test_confirm_move_keeps_a_concurrent_failover_request(
-    subject: Subject, stored_state: ClusterState
-) -> None:
-    moving = write_address(subject.store, stored_state, build_grant(stored_state))
-    assert isinstance(moving, Committed)
-    request = FailoverRequest("o-1", builders.N2, force=True, issued_at_ms=NOW, until_ms=NOW + 9)
-    address = moving.state.addresses["eip"]
-    requested = write_address(subject.store, moving.state, replace(address, request=request))
-    assert isinstance(requested, Committed)
-    settled = replace(
-        address,
-        phase=Phase.SETTLED,
-        association_id="eipassoc-1",
-        interface_id="eni-1",
-        changed_at_ms=NOW + 3,
-    )
-    outcome = subject.store.confirm_move(moving.state, settled)
+    """Otherwise, a claimant's frequent reports would cancel every slow write of its grant."""
+    subject.store.record_report(report(cluster_id, seq=2), NOW)
+    outcome = write_address(subject.store, stored_state, build_grant(stored_state))
     assert isinstance(outcome, Committed)
-    assert outcome.state.addresses["eip"] == replace(settled, request=request)
-    assert isinstance(subject.store.confirm_move(moving.state, settled), Conflict)
-
-
-def test_confirm_move_conflicts_when_another_invocation_resumed_the_move(
-    subject: Subject, stored_state: ClusterState
-) -> None:
-    moving = write_address(subject.store, stored_state, build_grant(stored_state))
-    assert isinstance(moving, Committed)
-    address = moving.state.addresses["eip"]
-    later = replace(address, deadline_ms=address.deadline_ms + 1)
-    resumed = write_address(subject.store, moving.state, later)
-    assert isinstance(resumed, Committed)
-    settled = replace(address, phase=Phase.SETTLED, changed_at_ms=NOW + 3)
-    assert isinstance(subject.store.confirm_move(moving.state, settled), Conflict)
-    assert isinstance(subject.store.confirm_move(resumed.state, settled), Committed)
-
-
-def test_confirm_move_clears_the_throttled_flag(
-    subject: Subject, stored_state: ClusterState
-) -> None:
-    throttled = replace(build_grant(stored_state), throttled=True)
-    outcome = write_address(subject.store, stored_state, throttled)
-    assert isinstance(outcome, Committed)
-    assert outcome.state.addresses["eip"].throttled
-    settled = replace(throttled, phase=Phase.SETTLED, throttled=False)
-    after = subject.store.confirm_move(outcome.state, settled)
-    assert isinstance(after, Committed)
-    assert after.state.addresses["eip"].throttled is False
-
-
-def test_confirm_move_conflicts_for_an_earlier_term_or_move(
-    subject: Subject, stored_state: ClusterState
-) -> None:
-    first = write_address(subject.store, stored_state, build_grant(stored_state))
-    assert isinstance(first, Committed)
-    address = first.state.addresses["eip"]
-    second = write_address(subject.store, first.state, replace(address, term=2))
-    assert isinstance(second, Committed)
-    settled = replace(address, phase=Phase.SETTLED)
-    assert isinstance(subject.store.confirm_move(first.state, settled), Conflict)
-    # A move for a changed tag keeps the term, so only the change time distinguishes the moves.
-    later = replace(address, term=2, changed_at_ms=NOW + 1)
-    write_address(subject.store, second.state, later)
-    assert isinstance(subject.store.confirm_move(second.state, replace(settled, term=2)), Conflict)
 
 
 def test_repeated_registration_keeps_the_report_and_the_grant(
@@ -312,13 +228,11 @@ def test_exactly_one_concurrent_commit_succeeds(
     outcomes: list[Any] = []
 
     def commit(number: int) -> Callable[[], None]:
-        address = build_grant(stored_state, rule=f"R{number:03d}")
+        address = build_grant(stored_state, rule=f"reason-{number}")
         return lambda: outcomes.append(
             (
                 address,
-                write_address(
-                    subject.store, stored_state, address, list_report_versions(stored_state)
-                ),
+                write_address(subject.store, stored_state, address),
             )
         )
 
@@ -356,10 +270,6 @@ def test_write_replaces_all_addresses_unless_the_version_changed(
     assert outcome.state.addresses == renamed
     assert outcome.state.nodes == stored_state.nodes
     assert isinstance(subject.store.write(stored_state, stored_state), Conflict)
-    old = subject.store.confirm_move(
-        stored_state, replace(stored_state.addresses["eip"], phase=Phase.SETTLED)
-    )
-    assert isinstance(old, Conflict)
 
 
 def test_registration_returns_the_previous_cluster_of_the_instance(
@@ -397,17 +307,6 @@ def test_write_keeps_changes_that_did_not_raise_the_version(
     assert outcome == Committed(replace(expected, membership=Membership(members=(builders.N1,))))
 
 
-def test_write_removes_only_the_flushed_outbox_entries(
-    subject: Subject, cluster_id: str, stored_state: ClusterState
-) -> None:
-    subject.store.write(stored_state, stored_state, entry=build_history_entry(stored_state))
-    first = read(subject, cluster_id)
-    subject.store.write(first, first, entry=build_history_entry(first))
-    second = read(subject, cluster_id)
-    subject.store.write(second, second.without_entries([first.version]))
-    assert read(subject, cluster_id).outbox == (build_history_entry(first),)
-
-
 def test_resource_name_with_dots_is_granted_confirmed_and_removed(
     subject: Subject, cluster_id: str
 ) -> None:
@@ -422,7 +321,7 @@ def test_resource_name_with_dots_is_granted_confirmed_and_removed(
     assert isinstance(moving, Committed)
     settled = replace(build_grant(stored_state, name), phase=Phase.SETTLED, changed_at_ms=NOW + 1)
     confirmed = subject.run_with_retry(
-        lambda: subject.store.confirm_move(moving.state, settled), do_nothing
+        lambda: write_address(subject.store, moving.state, settled), do_nothing
     )
     assert isinstance(confirmed, Committed)
     assert confirmed.state.addresses == {name: settled, "web": build_unheld_address("web", 1)}

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_arbiter.decision.models import ClusterState, Phase
+from eip_arbiter.decision.models import ClusterState
 from eip_arbiter.ports import Committed, Conflict, StaleReport
 
 from tests.integration.store.both_stores import (
@@ -16,7 +16,6 @@ from tests.integration.store.both_stores import (
     build_grant,
     build_history_entry,
     do_nothing,
-    list_report_versions,
     read,
     report,
 )
@@ -26,7 +25,7 @@ from tests.support.writes import remove_nodes, write_address, write_members
 
 def commit_grant(subject: Subject, state: ClusterState) -> Committed:
     """Commit a grant together with its history entry."""
-    result = write_address(subject.store, state, build_grant(state), (), build_history_entry(state))
+    result = write_address(subject.store, state, build_grant(state), build_history_entry(state))
     assert isinstance(result, Committed)
     return result
 
@@ -47,13 +46,11 @@ def test_entry_stays_in_the_outbox_from_its_commit_until_it_is_flushed(
     assert verified.state.outbox == both
     subject.store.record_report(report(cluster_id, seq=2), NOW)
     assert read(subject, cluster_id).outbox == both
-    address = replace(build_grant(stored_state), phase=Phase.SETTLED)
-    settled = subject.store.confirm_move(verified.state, address, [stored_state.version + 1])
-    assert isinstance(settled, Committed)
-    assert settled.state.outbox == both[1:]
+    subject.store.remove_from_outbox(cluster_id, [both[0].version])
+    assert read(subject, cluster_id).outbox == both[1:]
     subject.store.remove_from_outbox(cluster_id, [entry.version for entry in both])
     flushed_state = read(subject, cluster_id)
-    assert (flushed_state.outbox, flushed_state.version) == ((), settled.state.version)
+    assert (flushed_state.outbox, flushed_state.version) == ((), verified.state.version)
     again = commit_grant(subject, flushed_state)
     assert again.state.outbox == (build_history_entry(flushed_state),)
     subject.store.remove_from_outbox(f"{cluster_id}-unknown", [1])
@@ -78,7 +75,6 @@ def build_writes(
             subject.store,
             stored_state,
             build_grant(stored_state),
-            list_report_versions(stored_state),
             entry,
         ),
         "members": lambda: write_members(subject.store, stored_state, builders.N1, entry=entry),
@@ -189,25 +185,3 @@ def test_retried_report_is_recorded(subject: Subject, cluster_id: str) -> None:
         lambda: subject.store.record_report(node_report, NOW + 6, 8), do_nothing
     )
     assert duplicate == StaleReport(1, 2), "a second delivery is a separate write"
-
-
-def test_retried_confirm_move_is_committed(subject: Subject, stored_state: ClusterState) -> None:
-    moving = commit_grant(subject, stored_state)
-    settled = replace(
-        build_grant(stored_state),
-        phase=Phase.SETTLED,
-        association_id="eipassoc-1",
-        changed_at_ms=NOW + 3,
-    )
-    flushed = [stored_state.version + 1]
-    outcome = subject.run_with_retry(
-        lambda: subject.store.confirm_move(moving.state, settled, flushed), do_nothing
-    )
-    assert isinstance(outcome, Committed)
-    assert outcome.state.addresses["eip"] == settled
-    assert outcome.state.outbox == ()
-    later = replace(settled, changed_at_ms=NOW + 4)
-    assert (
-        subject.run_with_retry(lambda: subject.store.confirm_move(moving.state, later), do_nothing)
-        == Conflict()
-    )

@@ -59,13 +59,6 @@ def test_old_report_is_stale_after_a_removed_node_registers_again(
     assert second_removal.state == read(subject, cluster_id)
 
 
-def test_removal_conflicts_with_a_newer_report_from_the_node(
-    subject: Subject, cluster_id: str, stored_state: ClusterState
-) -> None:
-    subject.store.record_report(report(cluster_id, seq=2), NOW)
-    assert isinstance(remove_nodes(subject.store, stored_state, (builders.N1,)), Conflict)
-
-
 @pytest.mark.usefixtures("stored_state")
 def test_only_the_newest_tombstones_are_kept(subject: Subject, cluster_id: str) -> None:
     for number in range(10, 10 + 2 * MAX_TOMBSTONES):
@@ -94,5 +87,3 @@ def test_address_has_no_holder_after_its_holder_is_removed(
     after = outcome.state.addresses
     assert after["eip"] == replace(held, holder=None, phase=Phase.SETTLED)
     assert after["vip"] == stored_state.addresses["vip"]
-    # A move to the removed node that finishes now can no longer be confirmed.
-    assert isinstance(subject.store.confirm_move(committed.state, held), Conflict)

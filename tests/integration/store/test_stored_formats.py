@@ -15,7 +15,7 @@ from eip_arbiter.aws.dynamodb import decode_item
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore, decode_check_item, encode_check_result
 from eip_arbiter.aws.records import to_map
 from eip_arbiter.aws.state_item import decode_state, encode_state_for_nodes
-from eip_arbiter.decision.models import Phase, RequestOutcome
+from eip_arbiter.decision.models import FailureKind, Phase, RequestOutcome
 from eip_arbiter.health.models import CheckResult
 from eip_contract.report import SCHEMA_VERSION
 from eip_contract.service import ServiceInstance
@@ -33,7 +33,7 @@ HISTORY_ENTRY: dict[str, Any] = {
     "term": 7,
     "at_ms": 5_000,
     "kind": "grant",
-    "rule": "R070",
+    "rule": "active-node-silent",
     "message": "n1 gets 203.0.113.10 (eip): n2 stopped reporting",
     "evidence": {"i-1": {"node_name": "n1", "members": ["n1"], "ec2_state": None}},
     "facts": {
@@ -106,6 +106,7 @@ STATE_ITEM: dict[str, Any] = {
                         "resources": ["eip", "nginx"],
                         "interrupted_for_ms": 700,
                         "is_disabled": True,
+                        "is_unmanaged": True,
                     },
                 }
             },
@@ -120,20 +121,17 @@ STATE_ITEM: dict[str, Any] = {
             "holder": "i-1",
             "term": 7,
             "phase": "moving",
-            "rule": "R070",
+            "rule": "active-node-silent",
             "association_id": "eipassoc-1",
             "interface_id": "eni-2",
-            "is_location_assumed": True,
+            "is_location_verified": True,
             "is_foreign": True,
             "discovered_at_ms": 1_000,
-            "granted_at_ms": 5_000,
+            "checked_at_ms": 5_000,
             "changed_at_ms": 5_000,
             "deadline_ms": 15_000,
-            "denied_term": 7,
-            "resume_count": 1,
-            "throttled": True,
-            "target_stopped": True,
-            "false_drift_count": 1,
+            "failure": "denied",
+            "move_reason": "n2 stopped reporting",
             "split_brain_claimant": "i-3",
             "fallback_moves": {"i-1": 4_000},
             "ended_requests": ["0123456789abcdef"],
@@ -242,6 +240,7 @@ def test_sample_items_are_written_as_they_were_read() -> None:
 def test_stored_values_are_read_as_the_types_of_their_fields() -> None:
     state = decode_state("web", STATE_ITEM)
     assert state.addresses["eip"].phase is Phase.MOVING
+    assert state.addresses["eip"].failure is FailureKind.DENIED
     assert state.addresses["eip"].floating_ip == ElasticIp("eipalloc-1", 0)
     assert state.addresses["vip"].floating_ip == OverlayIp(
         "10.99.0.10/32", ("rtb-1", "rtb-2"), "web"

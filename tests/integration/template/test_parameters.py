@@ -36,7 +36,9 @@ def environment(resources: dict[str, Any]) -> dict[str, str]:
 
 
 def test_deployed_timeouts_satisfy_timing_rule(resources: dict[str, Any]) -> None:
-    assert timing_rule.are_timeouts_consistent(read_settings(environment(resources)).policy)
+    policy = read_settings(environment(resources)).policy
+    function_timeout_ms = resources["Arbitration"]["Properties"]["Timeout"] * 1000
+    assert timing_rule.are_timeouts_consistent(policy, function_timeout_ms)
 
 
 @pytest.mark.parametrize(("name", "value"), INVALID_VALUES.items(), ids=lambda item: item)

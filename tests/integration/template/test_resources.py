@@ -55,15 +55,15 @@ class TestFunctions:
         self, resources: dict[str, Any], logical_id: str
     ) -> None:
         function = properties(resources, logical_id)
-        policy_timeout_seconds = Policy().function_timeout_ms / 1000
+        arbitration_seconds = properties(resources, "Arbitration")["Timeout"]
         if logical_id == "Reconciler":
             assert function["Timeout"] < 60, "a run must end before the next run starts"
             assert function["Timeout"] * 1000 == RUN_TIMEOUT_MS
         elif logical_id in ("Api", "ReadOnlyApi"):
             wait_seconds = ACTION_SCHEMAS["failover"]["properties"]["wait_seconds"]["maximum"]
-            assert function["Timeout"] > wait_seconds + policy_timeout_seconds
+            assert function["Timeout"] > wait_seconds + arbitration_seconds
         else:
-            assert function["Timeout"] == policy_timeout_seconds
+            assert Policy().ec2_call_ms < function["Timeout"] * 1000 < Policy().move_timeout_ms
 
 
 def test_reports_and_scheduled_runs_expire_after_a_minute_without_retries(

@@ -1,4 +1,4 @@
-"""The current probability of each kind of AWS error."""
+"""The current probability of each kind of AWS error, and the current delay of each service."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ ErrorKind = Literal[
     "event_reordered",
     "publish_error",
     "url_error",
+    "url_timeout",
     "metadata_error",
     "function_error",
     "invocation_crash",
@@ -21,19 +22,32 @@ ErrorKind = Literal[
     "dynamodb_lost_reply",
     "dynamodb_retried",
     "dynamodb_slow",
+    "dynamodb_read_timeout",
+    "dynamodb_write_timeout",
     "ec2_error",
     "ec2_lost_reply",
     "ec2_late",
     "ec2_slow",
+    "ec2_read_timeout",
 ]
+Service = Literal["dynamodb", "lambda", "ec2"]
 
 
 class ErrorRates:
-    """Decides which AWS calls fail. If faults overlap, the highest rate applies."""
+    """Decides which AWS calls fail. If faults overlap, the highest rate applies.
+
+    Attributes:
+        delays: For each fault that slows down a service, the seconds that it adds to every call.
+    """
 
     def __init__(self, rng: random.Random) -> None:
         self._rng = rng
         self._rates: defaultdict[ErrorKind, list[float]] = defaultdict(list)
+        self.delays: defaultdict[Service, list[float]] = defaultdict(list)
+
+    def get_delay_seconds(self, service: Service) -> float:
+        """Return how much longer than usual a call to a service takes."""
+        return max(self.delays[service], default=0.0)
 
     def begin(self, kind: ErrorKind, probability: float) -> None:
         """Raise the rate of an error."""

@@ -153,7 +153,7 @@ class Node:
         def report() -> None:
             agent.report()
             assert store.snapshot.outgoing is not None
-            observer.on_report_built(self, store.snapshot.outgoing.number)
+            observer.on_report_built(self, store.snapshot.outgoing.report)
 
         def repeat(function: Callable[[], None]) -> None:
             while True:
@@ -212,8 +212,9 @@ class FakeArbiterClient:
         has_responded, responses = clock.Event(), list[Any]()
 
         def respond(response: Any) -> None:
-            responses.append(response)
-            has_responded.set()
+            if not self._region.error_rates.should_inject("url_timeout"):
+                responses.append(response)
+                has_responded.set()
 
         self._region.call_url(report, respond)
         if not has_responded.wait(READ_TIMEOUT_SECONDS + FUNCTION_TIMEOUT_SECONDS):
@@ -229,7 +230,12 @@ class FakeArbiterClient:
 
     def get_status(self) -> ClusterStatus:
         self._connect("dynamodb_error")
+        if self._region.error_rates.should_inject("dynamodb_read_timeout"):
+            self._node.loop.sleep(READ_TIMEOUT_SECONDS)
+            raise AwsError("timeout", "DynamoDB did not respond")
         status = self._region.read_status(self._node.settings.cluster_id)
+        if delay_seconds := self._region.error_rates.get_delay_seconds("dynamodb"):
+            self._node.loop.sleep(delay_seconds)
         if status is None:
             raise AwsError("refused", "the arbiter does not know the cluster")
         return self._deliver(status)

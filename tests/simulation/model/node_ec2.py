@@ -63,11 +63,13 @@ class FakeEc2Endpoint:
         should_inject, action = region.error_rates.should_inject, parameters["Action"]
         region.observer.on_ec2_call("fallback", node.instance_id)
         if node.aws_outages or node.ec2_faults["unreachable"]:
-            loop.sleep(node.rng.choice((2 * CONNECT_TIMEOUT_SECONDS, self._read_seconds)))
+            # Both endpoints fail. Before that, TCP_USER_TIMEOUT ends each reused connection.
+            loop.sleep(node.rng.choice((2, 4)) * CONNECT_TIMEOUT_SECONDS)
             raise AwsError("connect", "EC2 is unreachable")
         is_change = not action.startswith("Describe")
         seconds = node.rng.uniform(*(CHANGE_SECONDS if is_change else DESCRIBE_SECONDS))
         seconds += node.rng.uniform(*SLOW_SECONDS) if should_inject("ec2_slow") else 0.0
+        seconds += region.error_rates.get_delay_seconds("ec2")
         if should_inject("ec2_error"):
             return self._call(
                 seconds, lambda: _fail("RequestLimitExceeded", HTTPStatus.SERVICE_UNAVAILABLE)
@@ -75,7 +77,11 @@ class FakeEc2Endpoint:
         if node.ec2_faults["denied"]:
             return self._call(seconds, lambda: _fail("UnauthorizedOperation", HTTPStatus.FORBIDDEN))
         if not is_change:
-            return self._call(seconds, lambda: _succeed(action, self._describe(parameters)))
+            return self._call(
+                seconds,
+                lambda: _succeed(action, self._describe(parameters)),
+                is_lost=should_inject("ec2_read_timeout"),
+            )
         if should_inject("ec2_late"):
             seconds = max(seconds, region.limit_to_fault_phase(node.rng.uniform(*LATE_SECONDS)))
         change = partial(self._change, parameters, loop.now)

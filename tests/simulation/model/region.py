@@ -222,9 +222,14 @@ class Region:
     ) -> None:
         """Start an invocation. An exception that no injected error explains ends the run."""
         error = self.max_clock_error_seconds
-        ends_at, clock_offset = self.loop.now + timeout_seconds, self.rng.uniform(-error, error)
+        clock_offset = self.rng.uniform(-error, error)
+        # The time before the handler starts does not count toward the function's timeout.
+        delay_seconds = self.error_rates.get_delay_seconds("lambda")
+        ends_at = self.loop.now + delay_seconds + timeout_seconds
 
         def run() -> None:
+            if delay_seconds:
+                self.loop.sleep(delay_seconds)
             response = None
             if not self.error_rates.should_inject("function_error"):
                 with suppress(Killed, ServiceError, Ec2Error):

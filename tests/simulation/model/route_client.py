@@ -127,7 +127,7 @@ class RouteClient(SimulatedClient):
         """
         region, error_rates, invocation = self._region, self._region.error_rates, self.invocation()
         self._inject_failure(invocation)
-        seconds = region.rng.uniform(*latency_range)
+        seconds = region.rng.uniform(*latency_range) + error_rates.get_delay_seconds("ec2")
         if error_rates.should_inject("ec2_slow"):
             seconds += region.rng.uniform(*SLOW_SECONDS)
         if error_rates.should_inject("ec2_error"):
@@ -144,7 +144,7 @@ class RouteClient(SimulatedClient):
             raise ReadTimeoutError(endpoint_url="ec2.example")
         self.wait(invocation, seconds)
         response = execute()
-        if is_write and error_rates.should_inject("ec2_lost_reply"):
+        if error_rates.should_inject("ec2_lost_reply" if is_write else "ec2_read_timeout"):
             self.wait(invocation, self._timeout_seconds - seconds)
             raise ReadTimeoutError(endpoint_url="ec2.example")
         self._inject_failure(invocation)
@@ -174,7 +174,6 @@ class ObservedRoutes(RouteProvider):
         super().__init__(
             *(cast("EC2Client", client) for client in clients),
             monotonic=clock.time.monotonic,
-            sleep=clock.time.sleep,
             new_pool=cast("Callable[[int], Executor]", clock.Pool),
         )
         self._region = region
@@ -187,21 +186,14 @@ class ObservedRoutes(RouteProvider):
         private_ip: str,
         _instance_id: str = "",
         *,
-        allow_reassociation: bool = True,
         trust_describe: bool = False,
     ) -> str:
         self._region.observer.on_associate_call(self._simulated_client.invocation(), overlay.id)
-        return super().associate(
-            overlay,
-            interface_id,
-            private_ip,
-            allow_reassociation=allow_reassociation,
-            trust_describe=trust_describe,
-        )
+        return super().associate(overlay, interface_id, private_ip, trust_describe=trust_describe)
 
-    def locate(self, overlay: OverlayIp, after_ms: int = 0) -> Association | None:
+    def locate(self, overlay: OverlayIp) -> Association | None:
         self._region.observer.on_ec2_call("locate", overlay.id)
-        return super().locate(overlay, after_ms)
+        return super().locate(overlay)
 
 
 def create_mover_provider(region: Region, tables: RouteTables) -> ObservedRoutes:

@@ -14,6 +14,7 @@ import urllib.request
 from typing import TYPE_CHECKING
 
 import pytest
+from botocore.exceptions import ClientError
 
 from tests.tools.emulator.helpers import eventually
 from tools.lab.emulator.connectivity import NO_LAG
@@ -103,6 +104,19 @@ def test_role_credentials_identify_node(aws: AwsEmulator, imds: ImdsClient) -> N
     assert credentials["AccessKeyId"] == aws.credentials("n1")[0]
     assert credentials["Code"] == "Success"
     assert credentials["Expiration"] > time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+
+
+def test_credentials_of_replaced_role_are_rejected(
+    aws: AwsEmulator, world: World, imds: ImdsClient
+) -> None:
+    old_client, (old_key, _) = aws.client("dynamodb", "n1"), aws.credentials("n1")
+    with world.replace_role():
+        document = imds.get(f"meta-data/iam/security-credentials/{world.role}")
+        assert json.loads(document or "")["AccessKeyId"] != old_key
+        old_client.list_tables()
+    with pytest.raises(ClientError, match="UnrecognizedClientException"):
+        old_client.list_tables()
+    aws.client("dynamodb", "n1").list_tables()
 
 
 def test_metadata_follows_elastic_ip_moves(world: World, imds: ImdsClient) -> None:

@@ -27,7 +27,12 @@ from tools.lab.demo.scenarios import Demo
 pytestmark = pytest.mark.timeout(240)
 
 DEMO = [sys.executable, "-m", "tools.lab", "demo"]
-INTERNAL_TERMS = (r"\bR\d{3}\b", r"\bterm\b", r"\bclaim", r"\bgrant")
+INTERNAL_TERMS = (
+    "failover-request|resource-stopped|active-node-silent",
+    r"\bterm\b",
+    r"\bclaim",
+    r"\bgrant",
+)
 
 
 def run_demo(folder: Path, *arguments: str) -> tuple[str, dict[str, Any]]:
@@ -50,8 +55,8 @@ def test_default_output_shows_the_effect_on_clients_without_internal_terms(tmp_p
     assert re.search("(?s)loses power.*Clients get no response.*moves to.*are served by", output)
     assert [term for term in INTERNAL_TERMS if re.search(term, output)] == []
     assert "\033[" not in output, "colors are only for terminals"
-    assert values["planned-stop"]["rule"] == "R061"
-    assert values["power-loss"]["rule"] == "R070"
+    assert values["planned-stop"]["rule"] == "resource-stopped"
+    assert values["power-loss"]["rule"] == "active-node-silent"
     assert values["power-loss"]["downtime_seconds"] > 0
     assert values["planned-stop"]["term"] < values["power-loss"]["term"]
     assert values["split-brain"]["moves"] == values["split-brain"]["downtime_seconds"] == 0
@@ -61,14 +66,14 @@ def test_default_output_shows_the_effect_on_clients_without_internal_terms(tmp_p
 def test_node_moves_the_ip_while_the_arbiter_is_down(tmp_path: Path) -> None:
     output, values = run_demo(tmp_path, "--scenarios", "arbiter-outage")
     assert re.search("(?s)Lambda fails.*are served by.*moved the IP itself.*works again", output)
-    assert (values["arbiter-outage"]["moves"], values["arbiter-outage"]["rule"]) == (1, "R082")
+    assert (values["arbiter-outage"]["moves"], values["arbiter-outage"]["rule"]) == (1, "fallback")
 
 
 def test_verbose_output_adds_rules_terms_claims_and_grants(tmp_path: Path) -> None:
     output, values = run_demo(tmp_path, "--verbose", "--scenarios", "forced-failover")
     assert [term for term in INTERNAL_TERMS if not re.search(term, output)] == []
     failover = values["forced-failover"]
-    assert failover["rule"] == "R020"
+    assert failover["rule"] == "failover-request"
     assert "claim_seconds" in failover
     # The new node serves clients only after its service has started.
     target = re.findall(r"requests a failover to (\w+)", output)[0]

@@ -27,10 +27,10 @@ def test_events_are_printed_in_time_order_with_aligned_labels(
     timeline.add(Event(now + 10, "suspicion", "n2", "TEXT"))
     timeline.add(Event(now + 30, "move", "n2", "TEXT"))
     # A function's log arrives when the invocation ends, which is after its move.
-    timeline.add(Event(now + 20, "grant", "", "TEXT", "R070", 2))
+    timeline.add(Event(now + 20, "grant", "", "TEXT", "active-node-silent", 2))
     timeline.flush()
     lines = capsys.readouterr().out.splitlines()
-    assert [line.split()[2] for line in lines] == ["suspicion", "R070", "move"]
+    assert [line.split()[2] for line in lines] == ["suspicion", "active-node-silent", "move"]
     assert len({line.index("TEXT") for line in lines}) == 1
 
 
@@ -43,7 +43,7 @@ def test_last_event_is_printed_without_waiting_for_another(
     with timeline.run_client(lambda: "n1"):
         assert printed.wait(30)
     print_mock.assert_called_once()
-    assert "client      Clients are served by n1" in print_mock.call_args.args[0]
+    assert "Clients are served by n1" in print_mock.call_args.args[0]
 
 
 def test_client_thread_ends_if_a_signal_interrupts_its_start(

@@ -84,6 +84,26 @@ def test_resource_is_started_until_its_stop_has_finished() -> None:
     assert node.run(0).resource.state == "stopped"
 
 
+@pytest.mark.parametrize(
+    ("on_peer", "state"), [("started", "stopped"), ("stopping", "started"), ("failed", "started")]
+)
+def test_stopping_instance_releases_ip_only_if_a_peer_runs_the_clone(
+    on_peer: str, state: str
+) -> None:
+    node = Node("n1").run(1)
+    node.place(n1="stopping", n2=on_peer)
+    assert node.run(0).resource.state == state
+
+
+@pytest.mark.parametrize("mode", Mode)
+def test_report_shows_whether_running_resource_is_unmanaged(mode: Mode) -> None:
+    node = Node("n1")
+    node.set_service(mode=mode)
+    service = node.run(1).resource.service
+    assert service
+    assert service.is_unmanaged == (mode is Mode.UNMANAGED)
+
+
 @pytest.mark.parametrize("app", ["stopped", "failed", "unpromoted", "starting", "stopping"])
 def test_survivor_keeps_claiming_and_reports_how_long_its_service_is_down(app: str) -> None:
     node = Node("n2").run(1)

@@ -11,9 +11,13 @@ from eip_arbiter.arbitration.private_ips import choose_private_ips
 from eip_arbiter.decision.models import Address, Node
 from eip_contract.state import ElasticIp
 
+from tests.support.builders import last_report
+
 NEW = Address("eip", ElasticIp("eipalloc-1", 1), "203.0.113.1")
-ACTIVE = replace(NEW, holder="i-1", rule="R050")
-SECOND = Address("api", ElasticIp("eipalloc-2", 2), "203.0.113.2", holder="i-2", rule="R050")
+ACTIVE = replace(NEW, holder="i-1", rule="no-active-node")
+SECOND = Address(
+    "api", ElasticIp("eipalloc-2", 2), "203.0.113.2", holder="i-2", rule="no-active-node"
+)
 
 
 def make_node(private_ips: str, **fields: Any) -> Node:
@@ -41,7 +45,6 @@ def test_two_elastic_ips_keep_their_private_ips_through_any_two_changes() -> Non
         pytest.param(ACTIVE, "pab", "b", "", "a", id="drift"),
         pytest.param(ACTIVE, "pab", "b", "b", "b", id="tagged and associated"),
         pytest.param(ACTIVE, "px", "b", "", "b", id="associated after a loss"),
-        pytest.param(replace(ACTIVE, is_location_assumed=True), "pab", "b", "a", "b", id="awseip"),
     ],
 )
 def test_choice_follows_the_order_of_precedence(
@@ -51,6 +54,12 @@ def test_choice_follows_the_order_of_precedence(
     chosen = choose_private_ips(node, make_node(stored) if stored else None, [address])
     assert chosen.assigned_private_ip(1) == expected
     assert choose_private_ips(node, chosen, [address]) == chosen
+
+
+def test_association_by_another_resource_agent_outweighs_the_tag_and_the_stored_choice() -> None:
+    node = make_node("pab", own_elastic_ips={"b": ACTIVE.ip}, tagged_private_ips={"eip": "a"})
+    stored = make_node("pab", report=last_report(1, externally_managed=("eip",)))
+    assert choose_private_ips(node, stored, [ACTIVE]).assigned_private_ip(1) == "b"
 
 
 @pytest.mark.parametrize("holder", ["i-1", "i-2"])

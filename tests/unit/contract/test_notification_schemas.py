@@ -18,14 +18,17 @@ from eip_arbiter.arbitration.notifications import (
     SOURCE,
 )
 from eip_arbiter.decision.models import Phase
+from eip_arbiter.decision.steps import Step
 
 from tests.support.builders import N2, NOW, address, snapshot
 
 EVENTS = Path(__file__).parents[3] / "events"
 SAMPLES = sorted((EVENTS / "notifications").glob("*.json"))
 
-GRANTED = address(holder=N2, term=8, phase=Phase.MOVING, changed_at_ms=NOW, rule="R070")
-MOVED = snapshot(at=replace(GRANTED, phase=Phase.SETTLED, changed_at_ms=NOW + 41))
+GRANTED = address(
+    holder=N2, term=8, phase=Phase.MOVING, changed_at_ms=NOW, rule="active-node-silent"
+)
+MOVED = Step(replace(GRANTED, phase=Phase.SETTLED, changed_at_ms=NOW + 41))
 
 
 def load_strict_schema(detail_type: str) -> jsonschema.Draft202012Validator:
@@ -58,15 +61,12 @@ def test_sample_is_valid_and_each_of_its_properties_is_required(path: Path) -> N
 
 
 def test_move_notification_includes_both_nodes_and_the_duration() -> None:
-    moved = notifications.build_move_notification(
-        MOVED, GRANTED, "eni-00000000000000001", "a message"
-    ).detail
+    moved = notifications.build_move_notification(snapshot(at=GRANTED), MOVED).detail
     assert (moved["from"]["node"], moved["active_node"]["node"]) == ("n1", "n2")
-    assert (moved["term"], moved["rule"], moved["duration_ms"]) == (8, "R070", 41)
+    assert (moved["term"], moved["rule"], moved["duration_ms"]) == (8, "active-node-silent", 41)
 
 
 def test_move_from_outside_the_cluster_has_no_source_node() -> None:
-    foreign = notifications.build_move_notification(
-        MOVED, GRANTED, "eni-99999999999999999", "a message"
-    )
+    state = snapshot(at=replace(GRANTED, interface_id="eni-99999999999999999"))
+    foreign = notifications.build_move_notification(state, MOVED)
     assert foreign.detail["from"] is None

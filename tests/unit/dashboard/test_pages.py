@@ -380,7 +380,7 @@ def test_healthy_page_shows_the_service_the_fallback_and_the_last_move() -> None
     assert rows(widget)[0] == ["203.0.113.10", "n2", "yes"]
     assert "The cluster has no fallback" in text(widget)
     assert "31 min ago n2 gets 203.0.113.10 (eip): n1 stopped reporting" in text(widget)
-    assert "R070" not in text(widget)
+    assert "active-node-silent" not in text(widget)
 
 
 def test_service_of_nodes_that_stopped_reporting_is_unknown() -> None:

@@ -5,9 +5,20 @@ from __future__ import annotations
 import pytest
 from eip_arbiter.api.move_warnings import list_power_off_warnings
 from eip_arbiter.arbitration.notifications import build_move_notification
+from eip_arbiter.decision.context import RuleContext
+from eip_arbiter.decision.models import FailureKind
+from eip_arbiter.decision.steps import record_failed_move, record_move
 from eip_contract.report import parse_report
 
-from tests.support.builders import N2, address, node_report, snapshot, with_ec2_state
+from tests.support.builders import (
+    NOW,
+    POLICY,
+    claiming,
+    get_decision,
+    node_report,
+    snapshot,
+    with_ec2_state,
+)
 from tests.unit.health.test_problems import DEAD_N1, LOST_N1, assess, n1, n2
 
 
@@ -20,11 +31,18 @@ def test_failover_has_a_warning_unless_the_old_node_is_off(ec2_state: str, warns
     assert bool(list_power_off_warnings(cluster.addresses[0].context)) is warns
 
 
-def test_resumed_move_names_the_fault_of_the_previous_node() -> None:
-    previous = n1(state="stopped", pacemaker_state="standby")
-    state = snapshot(previous, n2())
-    moved = build_move_notification(state, address(holder=N2), previous.interface_id, "")
-    assert moved.detail["details"] == "Reason: n1 is in standby mode (move delayed)."
+def test_delayed_move_names_the_reason_for_its_grant() -> None:
+    state = snapshot(n1(state="stopped"), claiming(lost=()))
+    granted = get_decision(state).address
+    failed = record_failed_move(
+        RuleContext(state, granted, POLICY, NOW), FailureKind.THROTTLED, "x"
+    )
+    later_ms = NOW + POLICY.retry_delay_ms
+    retried = get_decision(state.with_addresses(failed.address), later_ms).address
+    state = state.with_addresses(retried)
+    context = RuleContext(state, retried, POLICY, later_ms)
+    moved = build_move_notification(state, record_move(context, "eni-2", "eipassoc-2"))
+    assert moved.detail["details"] == "Reason: n1 is not running the resource."
 
 
 def test_invalid_fencing_entry_does_not_drop_the_report() -> None:

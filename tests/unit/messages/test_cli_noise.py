@@ -19,7 +19,8 @@ import pytest
 from eip_arbiter.api.handler import ApiHandler, dispatch
 from eip_arbiter.api.requests import Dependencies
 from eip_arbiter.arbitration.arbiter import Arbiter
-from eip_arbiter.ports import Ec2Error, FailureKind
+from eip_arbiter.decision.models import FailureKind
+from eip_arbiter.ports import Ec2Error
 from eip_arbiter_cli import moves
 from eip_arbiter_cli.__main__ import main
 from eip_arbiter_cli.client import ControlPlane, ExitCode
@@ -158,7 +159,7 @@ SCENARIOS = {
     "status": Scenario("status web", ExitCode.PROBLEMS, "sudo pcs status", standby=BANNED),
     "doctor": Scenario("doctor web", ExitCode.PROBLEMS, "See docs/runbook.md#", standby=UNKNOWN),
     "list": Scenario("list", ExitCode.OK),
-    "history": Scenario("history web --verbose", ExitCode.OK, "R050"),
+    "history": Scenario("history web --verbose", ExitCode.OK, "no-active-node"),
     "healthy doctor": Scenario("doctor web", ExitCode.OK),
 }
 

@@ -1,5 +1,6 @@
 """Examples that specify what the arbiter decides in each situation.
 
-Each YAML file holds the scenarios for one rule, and `scenarios.py` describes their format. To test
-a change to a rule, add a scenario. docs/internals/rules.md shows one scenario per rule.
+Each YAML file is named after a reason, and holds the scenarios for that reason and for similar
+situations with another result. `scenarios.py` describes their format. To test a change to the
+ranking or the steps, add a scenario. docs/internals/rules.md shows one scenario per reason.
 """

@@ -1,7 +1,7 @@
 """Constant report patterns, in which a holder and a claimant each repeat one report forever.
 
 Every combination of the two reports is run through the production arbiter on an in-memory store. No
-report is lost, delayed or reordered, so any failure shows a gap in the rules.
+report is lost, delayed or reordered, so any failure shows a gap in the ranking.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class Pattern:
 
     @property
     def claims(self) -> bool:
-        """Whether this report is a claim, according to the definition in `decision.rules`."""
+        """Whether this report is a claim, according to the definition in `decision.context`."""
         running = self.pacemaker in ("online", "standby", "maintenance", "pending")
         return self.state in ("started", "starting") and running
 
@@ -127,20 +127,19 @@ class _Region:
         _elastic_ip: ElasticIp,
         interface: str,
         *_place: str,
-        allow_reassociation: bool = True,
         trust_describe: bool = False,
     ) -> str:
-        assert (allow_reassociation, trust_describe) == (True, False), "unexpectedly slow move"
+        assert not trust_describe, "unexpectedly slow move"
         self.interface_id = interface
         return "eipassoc-1"
 
     def disassociate(self, _association: str) -> None:
         self.interface_id = None
 
-    def locate(self, _elastic_ip: ElasticIp, _after_ms: int = 0) -> Association | None:
-        return (
-            Association("eipassoc-1", self.interface_id, "10.0.0.1") if self.interface_id else None
-        )
+    def locate(self, _elastic_ip: ElasticIp) -> Association | None:
+        if self.interface_id is None:
+            return None
+        return Association("eipassoc-1", self.interface_id, f"10.0.0.{self.interface_id[-1]}")
 
     def describe_node(self, instance: str) -> tuple[str, Node]:
         return "web", Node(instance, f"eni-{instance[-1]}", (f"10.0.0.{instance[-1]}",))

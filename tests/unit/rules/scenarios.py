@@ -3,6 +3,9 @@
 A scenario lists its differences from a healthy cluster, in which every node has just reported, is
 online, can reach all other nodes, and has had the resource stopped for a minute. A scenario with
 `extends` is a copy of another scenario, with the values that `changes` lists by path.
+
+If a scenario has the key `ec2_shows` and the arbiter looks up the IP, the lookup finds the IP on
+that node, or on `none`. The scenario then specifies the step that follows the lookup.
 """
 
 from __future__ import annotations
@@ -16,7 +19,9 @@ from typing import Any
 
 import yaml
 from eip_arbiter.decision import decide
-from eip_arbiter.decision.models import ClusterState, Decision, Grant, Membership
+from eip_arbiter.decision.context import RuleContext
+from eip_arbiter.decision.models import ClusterState, Membership
+from eip_arbiter.decision.steps import Call, Step, record_location
 
 from tests.support.builders import NOW, POLICY
 from tests.unit.rules.state_parser import parse_address, parse_node, take_choice
@@ -30,18 +35,18 @@ class Outcome:
     """The parts of a decision that a scenario specifies.
 
     Attributes:
-        rule: The ID of the rule that decides.
-        kind: `keep`, `update`, `grant` or `resume`.
+        rule: The name of the reason.
+        kind: `grant` for a new term, `update` for any other write, or `keep` for no write.
         message: The decision's message.
         to: The scenario's key for the node that gets the grant, or None.
-        routine: Whether the decision is too common to be logged.
+        call: The call to EC2, such as `move`, or None.
     """
 
     rule: str
     kind: str
     message: str
     to: str | None
-    routine: bool
+    call: str | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,8 +61,8 @@ class Scenario:
         expected: The expected decision.
         extends: The name of the base scenario, or None.
         changes: The paths of the facts that differ from the base scenario.
-        near_miss_of: For a near miss, the rule that decides the base scenario, which differs in one
-            fact.
+        is_near_miss: Whether a single change gives the base scenario another reason.
+        ec2_shows: The key of the node on which a lookup finds the IP, `none`, or "" for no lookup.
         keys: The scenario's key for each node, by instance ID.
     """
 
@@ -68,12 +73,24 @@ class Scenario:
     expected: Outcome
     extends: str | None
     changes: tuple[str, ...]
-    near_miss_of: str | None
+    is_near_miss: bool
+    ec2_shows: str
     keys: Mapping[str, str]
 
-    def decide(self) -> Decision:
-        """Return the decision of the production rules."""
-        return decide(self.state, self.resource, POLICY, NOW)
+    def decide(self) -> Step:
+        """Return the arbiter's next step."""
+        return decide(self.get_state_after_lookup(), self.resource, POLICY, NOW)
+
+    def get_state_after_lookup(self) -> ClusterState:
+        """Return the state, including the result of a lookup that is due and that is specified."""
+        step = decide(self.state, self.resource, POLICY, NOW)
+        if step.call is not Call.LOCATE or not self.ec2_shows:
+            return self.state
+        interfaces = {key: self.state.nodes[each].interface_id for each, key in self.keys.items()}
+        interface_id = interfaces.get(self.ec2_shows)
+        context = RuleContext(self.state, step.address, POLICY, NOW)
+        result = record_location(context, interface_id, "eipassoc-new" if interface_id else None)
+        return self.state.with_addresses(result.address)
 
 
 @cache
@@ -132,7 +149,8 @@ def parse_scenario(name: str, raw: dict[str, dict[str, Any]]) -> Scenario:
         expected=_parse_expected(expect, root.take_str("message")),
         extends=root.take("extends"),
         changes=tuple(root.take("changes", {})),
-        near_miss_of=root.take("near_miss_of"),
+        is_near_miss=root.take_bool("near_miss", default=False),
+        ec2_shows=take_choice(root, "ec2_shows", "", ("", "none", *nodes)),
         keys={instance: key for key, instance in instances.items()},
     )
     root.reject_unknown_keys()
@@ -147,7 +165,7 @@ def _merge_with_base(name: str, raw: dict[str, dict[str, Any]]) -> dict[str, Any
     if entry["extends"] not in raw:
         raise ScenarioError(f"{name}: extends {entry['extends']!r}, which is not a scenario")
     base = copy.deepcopy(_merge_with_base(entry["extends"], raw))
-    for key in ("extends", "changes", "near_miss_of", "description", "expect", "message"):
+    for key in ("extends", "changes", "near_miss", "description", "expect", "message"):
         base.pop(key, None)
     for path, value in entry.get("changes", {}).items():
         *parents, last = path.split(".")
@@ -160,7 +178,7 @@ def _merge_with_base(name: str, raw: dict[str, dict[str, Any]]) -> dict[str, Any
         "description",
         "extends",
         "changes",
-        "near_miss_of",
+        "near_miss",
         "expect",
         "message",
     }
@@ -172,10 +190,10 @@ def _merge_with_base(name: str, raw: dict[str, dict[str, Any]]) -> dict[str, Any
 def _parse_expected(section: Section, message: str) -> Outcome:
     expected = Outcome(
         rule=section.take_str("rule"),
-        kind=take_choice(section, "kind", "", ("keep", "update", "grant", "resume")),
+        kind=take_choice(section, "kind", "", ("keep", "update", "grant")),
         message=message,
         to=section.take("to"),
-        routine=section.take_bool("routine", default=False),
+        call=section.take("call"),
     )
     section.reject_unknown_keys()
     return expected
@@ -183,12 +201,8 @@ def _parse_expected(section: Section, message: str) -> Outcome:
 
 def run_scenario(scenario: Scenario) -> Outcome:
     """Return the actual decision for a scenario, for comparison with the expected one."""
-    decision = scenario.decide()
-    to = scenario.keys[decision.holder] if isinstance(decision, Grant) else None
-    return Outcome(
-        rule=decision.rule,
-        kind=type(decision).__name__.lower(),
-        message=decision.message,
-        to=to,
-        routine=getattr(decision, "is_routine", False),
-    )
+    before, step = scenario.get_state_after_lookup().addresses[scenario.resource], scenario.decide()
+    kind, to = "keep" if step.address == before else "update", None
+    if step.address.term > before.term:
+        kind, to = "grant", scenario.keys[step.address.holder or ""]
+    return Outcome(step.rule.value, kind, step.message, to, step.call.value if step.call else None)

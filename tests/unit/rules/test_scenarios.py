@@ -1,4 +1,4 @@
-"""Tests that the rules decide every scenario as the YAML files specify."""
+"""Tests that the arbiter decides every scenario as the YAML files specify."""
 
 from __future__ import annotations
 
@@ -8,8 +8,10 @@ from typing import Any
 
 import pytest
 import yaml
-from eip_arbiter.decision.models import Grant, LastReport, Update
-from eip_arbiter.decision.rules import RULES
+from eip_arbiter.decision import ranking
+from eip_arbiter.decision.models import NO_FACTS, LastReport
+from eip_arbiter.decision.ranking import Rank
+from eip_arbiter.decision.reasons import Reason
 
 from tests.support.builders import N2, NOW
 from tests.unit.rules.scenarios import (
@@ -20,13 +22,10 @@ from tests.unit.rules.scenarios import (
     run_scenario,
 )
 from tests.unit.rules.yaml_reader import ScenarioError
-from tools.docs.rules import get_rule_id
-
-RULE_IDS = [get_rule_id(rule) for rule in RULES]
 
 
 @pytest.mark.parametrize("scenario", load_scenarios().values(), ids=lambda scenario: scenario.name)
-def test_rules_make_the_expected_decision(scenario: Scenario) -> None:
+def test_arbiter_makes_the_expected_decision(scenario: Scenario) -> None:
     assert run_scenario(scenario) == scenario.expected
 
 
@@ -49,26 +48,21 @@ def with_prediction(report: LastReport, prediction: dict[str, Any]) -> LastRepor
 
 
 def test_silent_holder_is_never_replaced_before_the_challenge_has_lasted_three_seconds() -> None:
-    for scenario in list_scenarios("R070", "grant"):
+    for scenario in list_scenarios("active-node-silent", "grant"):
         nodes = dict(scenario.state.nodes)
         for instance, node in nodes.items():
             if node.challenge_since_ms:
                 nodes[instance] = replace(node, challenge_since_ms=NOW - 2_999)
         decision = replace(scenario, state=replace(scenario.state, nodes=nodes)).decide()
-        # The arbiter keeps waiting for the holder, or resumes an unfinished move to it.
-        assert decision.rule in ("R999", "R031"), scenario.name
+        # The arbiter keeps waiting for the holder, or retries an unfinished move to it.
+        assert decision.rule in (Reason.WAITING, Reason.MOVE_DELAYED), scenario.name
 
 
-def test_ended_request_is_removed_only_if_the_targets_report_is_still_the_newest() -> None:
-    """The store then rejects the decision if the target has withdrawn its claim meanwhile."""
-    for scenario in list_scenarios("R020", "update"):
-        request, decision = scenario.state.addresses["eip"].request, scenario.decide()
-        assert request is not None
-        assert isinstance(decision, Update)
-        assert decision.request is None or decision.request.id == "ops-1-back", scenario.name
-        assert bool(decision.request) == ("ops-1-back" in scenario.expected.message), scenario.name
-        if request.target in scenario.state.nodes:
-            assert request.target in {version.instance_id for version in decision.read_set}
+def test_ended_request_is_removed_or_replaced_by_its_failback() -> None:
+    for scenario in list_scenarios("request-ended", "update"):
+        request = scenario.decide().address.request
+        expected_id = "ops-1-back" if "ops-1-back" in scenario.expected.message else None
+        assert (request.id if request else None) == expected_id, scenario.name
 
 
 @pytest.mark.parametrize(
@@ -78,17 +72,31 @@ def test_claimant_is_stored_for_the_duration_of_a_split_brain(
     name: str, claimant: str | None
 ) -> None:
     decision = load_scenarios()[name].decide()
-    assert isinstance(decision, Update)
-    assert (decision.split_brain_claimant, decision.is_quiet) == (claimant, False)
+    assert decision.address.split_brain_claimant == claimant
+    assert decision.facts != NO_FACTS, "the history must get an entry"
 
 
-def test_witnessed_grant_depends_on_the_report_of_every_node() -> None:
-    """A newer report of the holder, the target or any other member could contradict the witness."""
-    for scenario in (*list_scenarios("R062", "grant"), load_scenarios()["witness-for-a-request"]):
-        decision = scenario.decide()
-        assert isinstance(decision, Grant)
-        read_ids = {version.instance_id for version in decision.read_set}
-        assert read_ids == scenario.state.verified_nodes.keys(), scenario.name
+def test_every_rank_field_decides_a_scenario(monkeypatch: pytest.MonkeyPatch) -> None:
+    compute_rank = ranking._compute_rank  # noqa: SLF001 - a step does not include the ranks
+    ranks: set[Rank] = set()
+
+    def record_rank(*arguments: Any) -> Rank:
+        rank = compute_rank(*arguments)
+        ranks.add(rank)
+        return rank
+
+    monkeypatch.setattr(ranking, "_compute_rank", record_rank)
+    deciding_fields = set()
+    for scenario in load_scenarios().values():
+        ranks.clear()
+        scenario.decide()
+        if len(ranks) > 1:
+            second, best = sorted(ranks)[-2:]
+            differences = [
+                key for key in Rank._fields if getattr(best, key) != getattr(second, key)
+            ]
+            deciding_fields.add(differences[0])
+    assert deciding_fields == set(Rank._fields)
 
 
 def list_scenarios(rule: str, kind: str) -> list[Scenario]:
@@ -102,21 +110,21 @@ def list_scenarios(rule: str, kind: str) -> list[Scenario]:
     return matches
 
 
-@pytest.mark.parametrize("rule", RULE_IDS)
-def test_every_rule_has_a_near_miss_scenario(rule: str) -> None:
-    assert any(scenario.near_miss_of == rule for scenario in load_scenarios().values())
+def test_every_reason_has_a_scenario_with_a_near_miss() -> None:
+    scenarios = load_scenarios()
+    bases = [scenarios[each.extends or ""] for each in scenarios.values() if each.is_near_miss]
+    assert {base.expected.rule for base in bases} == {reason.value for reason in Reason}
 
 
 @pytest.mark.parametrize(
     "scenario",
-    [scenario for scenario in load_scenarios().values() if scenario.near_miss_of],
+    [scenario for scenario in load_scenarios().values() if scenario.is_near_miss],
     ids=lambda scenario: scenario.name,
 )
 def test_near_miss_differs_from_a_match_in_one_fact(scenario: Scenario) -> None:
     assert scenario.extends is not None
     assert len(scenario.changes) == 1
-    assert run_scenario(load_scenarios()[scenario.extends]).rule == scenario.near_miss_of
-    assert run_scenario(scenario).rule != scenario.near_miss_of
+    assert scenario.expected.rule != load_scenarios()[scenario.extends].expected.rule
 
 
 def test_each_changed_fact_is_a_single_value() -> None:
@@ -145,7 +153,7 @@ class TestStrictness:
         "description": "The cluster is healthy.",
         "nodes": {"n1": {"resources": {"eip": "started for 60 s"}}, "n2": {}},
         "addresses": {"eip": {"holder": "n1"}},
-        "expect": {"rule": "R999", "kind": "keep", "routine": True},
+        "expect": {"rule": "unchanged", "kind": "keep"},
         "message": "",
     }
 
@@ -167,7 +175,7 @@ class TestStrictness:
             ),
             ({"addresses": {"eip": {"holder": "n1", "tern": 3}}}, "unknown: tern"),
             ({"addresses": {"eip": {}}}, "holder: str is required"),
-            ({"expect": {"rule": "R999", "kind": "kept"}}, "'kept' is not one of"),
+            ({"expect": {"rule": "unchanged", "kind": "kept"}}, "'kept' is not one of"),
             ({"extends": "b"}, "which is not a scenario"),
         ],
         ids=lambda value: value if isinstance(value, str) else "",

@@ -1,6 +1,6 @@
-"""Writes the rules' current messages into the scenarios, so that they can be reviewed in the diff.
+"""Writes the arbiter's current messages into the scenarios, for review in the diff.
 
-A scenario is updated only if its rule, kind and target are still as expected: a message may be
+A scenario is updated only if the rest of its outcome is still as expected: a message may be
 reworded, but a decision must not change. Run `python -m tests.unit.rules.update_messages`.
 """
 

@@ -166,11 +166,11 @@ class Demo:
         self.expect(self.world.holder() == active, f"{active} has the IP")
 
     def expect_one_move(self, expected_rule: str) -> None:
-        """Measure, and expect that this rule moved the IP once, to the standby node."""
+        """Measure, and expect that the IP moved once, to the standby node, for this reason."""
         self.measure()
         count, rule = self.result.values["moves"], self.result.values["rule"]
         self.expect(count == 1, f"one move, not {count}")
-        self.expect(rule == expected_rule, f"rule {expected_rule}, not {rule}")
+        self.expect(rule == expected_rule, f"the reason {expected_rule}, not {rule}")
         self.expect(self.world.holder() == self.standby, f"the IP moves to {self.standby}")
 
     @contextlib.contextmanager
@@ -190,6 +190,12 @@ class Demo:
         """Count the arbiter's AWS calls since the fault, by operation."""
         calls = self.aws.journal.calls(since=self.started_at, principal="Arbitration")
         return Counter(call.operation for call in calls)
+
+    def count_history_entries(self) -> int:
+        """Count the history entries of the term that `measure` has recorded."""
+        response = self.aws.invoke("Api", {"action": "history", "cluster": CLUSTER_ID}).result or {}
+        terms = [entry["term"] for entry in response.get("entries", [])]
+        return terms.count(self.result.values.get("term"))
 
     def measure(self) -> None:
         """Record when each stage of a failover occurred, in seconds after the fault."""
@@ -237,12 +243,12 @@ def _stop_active_node(demo: Demo) -> None:
     thread.start()
     demo.expect_takeover()
     thread.join()
-    demo.expect_one_move("R061")
+    demo.expect_one_move("resource-stopped")
     demo.expect(demo.result.values["unassigned_seconds"] == 0, "the IP is never disassociated")
     calls = demo.count_aws_calls()
-    demo.expect(
-        calls["AssociateAddress"] == calls["PutItem"] == 1,
-        f"one EC2 call and one history entry, not {calls}",
+    demo.expect(calls["AssociateAddress"] == 1, f"one EC2 call, not {calls}")
+    demo.expect_eventually(
+        lambda: demo.count_history_entries() == 1, "the move has one history entry", 10
     )
     demo.log(f"{demo.active} is started again and becomes the standby node")
     demo.cluster.start(demo.active)
@@ -253,7 +259,7 @@ def _power_off_active_node(demo: Demo) -> None:
     demo.announce_fault(f"{demo.active} loses power")
     demo.cluster.power_off(demo.active)
     demo.expect_takeover()
-    demo.expect_one_move("R070")
+    demo.expect_one_move("active-node-silent")
     demo.log(f"{demo.active} is powered on again and becomes the standby node")
     demo.cluster.power_on(demo.active)
     demo.expect_recovery(demo.standby)
@@ -269,8 +275,10 @@ def _partition(demo: Demo) -> None:
         )
         demo.log(f"{demo.standby} assumes that {demo.active} is down, and starts the service too")
         demo.wait(
-            lambda: any(event.rule == "R072" for event in demo.timeline.since(demo.started_at)),
-            "rule R072 refuses the claim",
+            lambda: any(
+                event.rule == "split-brain" for event in demo.timeline.since(demo.started_at)
+            ),
+            "the arbiter detects the split-brain",
         )
         demo.log(f"The arbiter keeps the IP on {demo.active}, which is still serving")
         time.sleep(_OUTAGE_SECONDS)
@@ -317,7 +325,7 @@ def _power_off_while_arbiter_is_down(demo: Demo) -> None:
         outage.clear()
         demo.aws.functions.async_queue_stalled = False
     demo.log("Lambda works again")
-    demo.expect_one_move("R082")
+    demo.expect_one_move("fallback")
     demo.log(f"The arbiter has recorded that move. {demo.active} is powered on again")
     demo.cluster.power_on(demo.active)
     demo.expect_recovery(demo.standby)
@@ -328,7 +336,7 @@ def _request_failover(demo: Demo) -> None:
     error = fail_over(demo.aws, demo.standby)
     demo.expect(not error, f"the request succeeds, not: {error}")
     demo.expect_takeover()
-    demo.expect_one_move("R020")
+    demo.expect_one_move("failover-request")
     demo.expect_recovery(demo.standby)
     demo.expect_eventually(
         lambda: not demo.cluster.node(demo.active).status.moves, "the request's ban is removed"

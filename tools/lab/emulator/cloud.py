@@ -120,6 +120,8 @@ class AwsEmulator:
         self.events.delivery_seconds = lambda: self.latencies.delivery_seconds
         self.stack: Stack
         self._clients: dict[tuple[str, str], Any] = {}
+        self._replaced_keys: dict[str, str] = {}
+        self._revoked_keys: set[str] = set()
         self.sessions: dict[str, str] = {}
         """Maps each principal that has assumed a role to `role/session`. Others are IAM users."""
         self._skip_transitional = False
@@ -204,7 +206,19 @@ class AwsEmulator:
 
     def credentials(self, principal: str) -> tuple[str, str]:
         """Return a principal's access key ID and secret key. The secret is never verified."""
-        return access_key_id(principal), f"no-secret-of-{principal}"
+        key = self._replaced_keys.get(principal, access_key_id(principal))
+        return key, f"no-secret-of-{principal}"
+
+    def replace_key(self, principal: str) -> str:
+        """Give a principal a new access key ID, and return the old ID, which stays valid."""
+        old_key, _ = self.credentials(principal)
+        self._replaced_keys[principal] = f"{old_key}.new"
+        self._clients.clear()
+        return old_key
+
+    def revoke_key(self, key: str) -> None:
+        """Reject all further requests that are signed with an access key ID."""
+        self._revoked_keys.add(key)
 
     def _get_principal_arn(self, principal: str) -> str:
         """Return the ARN of a principal, which is either a role session or an IAM user."""
@@ -315,9 +329,16 @@ class AwsEmulator:
                 [arn],
             )
 
-    def _dispatch(self, request: Request) -> Reply:
+    def _authenticate(self, request: Request) -> None:
+        """Raise `WireError` if a request is signed for another Region or with a revoked key."""
         if request.region != self.region and request.service != "iam":
             raise WireError("InvalidRegion", f"expected region {self.region}, got {request.region}")
+        if request.access_key_id in self._revoked_keys:
+            message = "The security token included in the request is invalid."
+            raise WireError("UnrecognizedClientException", message, 403)
+
+    def _dispatch(self, request: Request) -> Reply:
+        self._authenticate(request)
         if request.principal in self.sessions:
             alternative_responses.authorize_node(self.assumptions, request)
         if request.operation == function_url.OPERATION:

@@ -14,7 +14,10 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 KEY_PREFIX = "LOCALKEY-"
-"""An access key ID is this prefix plus the principal's name, which identifies the caller."""
+"""An access key ID is this prefix plus the principal's name, which identifies the caller.
+
+A key that replaces an earlier key also has a suffix, which begins with a period.
+"""
 
 _CREDENTIAL = re.compile(r"Credential=([^/]+)/\d+/([^/]+)/([^/]+)/aws4_request")
 _SERVICE_NAMES = {"monitoring": "cloudwatch"}
@@ -63,6 +66,7 @@ class Request:
     """The function name for Lambda, or the route table ID for EC2."""
     is_delayed: bool = False
     """True if a "slow" fault has delayed the request, so the normal latency does not apply."""
+    access_key_id: str = ""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -103,7 +107,8 @@ def parse_request(method: str, path: str, headers: Mapping[str, str], body: byte
     service = _SERVICE_NAMES.get(signing_name, signing_name)
     protocol, operation, resource = _identify_operation(service, method, path, headers, body)
     return Request(
-        principal=scope[1].removeprefix(KEY_PREFIX),
+        principal=scope[1].removeprefix(KEY_PREFIX).partition(".")[0],
+        access_key_id=scope[1],
         service=service,
         operation=operation,
         protocol=protocol,

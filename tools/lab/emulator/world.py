@@ -21,7 +21,7 @@ from tools.lab.emulator.journal import Entry, Move, Reroute
 from tools.lab.emulator.overlays import Overlay
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
     from pathlib import Path
 
     from tools.lab.emulator.cloud import AwsEmulator
@@ -363,6 +363,18 @@ class World:
         tags = self._ec2.describe_tags(Filters=[{"Name": "resource-id", "Values": ids}])["Tags"]
         keys = {tag["Key"] for tag in tags if tag["Key"].startswith("eip-arbiter:")}
         self._ec2.delete_tags(Resources=ids, Tags=[{"Key": key} for key in keys])
+
+    @contextlib.contextmanager
+    def replace_role(self) -> Iterator[None]:
+        """Give the nodes a new role, and delete the old role at the end of the block.
+
+        Only the credentials change: the new role has the same name and the same policies.
+        """
+        old_keys = [self._aws.replace_key(node.principal) for node in self.nodes.values()]
+        self._refresh_metadata()
+        yield
+        for key in old_keys:
+            self._aws.revoke_key(key)
 
     def associate(self, node: str, resource: str = "eip") -> str:
         """Associate an Elastic IP with a node directly, bypassing the arbiter.

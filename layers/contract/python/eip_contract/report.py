@@ -44,7 +44,9 @@ DETAIL_TYPE = "Node Report"
 PACEMAKER_STATES = ("unknown", "online", "standby", "maintenance", "pending", "offline")
 """A node's states in Pacemaker. `unknown` means that the agent cannot read the state."""
 QUORUM_MODES = ("unknown", "two_node", "majority", "device")
-"""How Corosync computes quorum. With `majority` or `device`, only one partition can have quorum."""
+"""How Corosync computes quorum."""
+EXCLUSIVE_QUORUM_MODES = ("majority", "device")
+"""The quorum modes in which only one partition can have quorum. In `two_node` mode, both can."""
 RESOURCE_STATES = ("unknown", "started", "starting", "stopped", "failed")
 """The states of a Pacemaker resource on one node."""
 REQUEST_STATES = ("seen", "moving", "done", "failed")

@@ -3,8 +3,8 @@
 The *service* consists of the followed resource and all resources that Pacemaker keeps on the same
 node. Every node sees the resources of its whole partition, so a node also reports on its peers.
 
-These observations have no grace period. They determine the status and the alerts, and rules such as
-R062 and R064 use them. The parser drops invalid values instead of rejecting the report, which would
+These observations have no grace period. They determine the status and the alerts, and the arbiter's
+ranking uses them. The parser drops invalid values instead of rejecting the report, which would
 make a healthy node appear to be dead.
 """
 
@@ -61,6 +61,8 @@ class ServiceStatus:
         interrupted_for_ms: How long the service has been interrupted on all members, or 0.
         is_disabled: An operator has stopped the followed resource or one that it depends on.
             While Pacemaker is not running, a node still reports this field if it was last true.
+        is_unmanaged: An operator has told Pacemaker to leave the followed resource alone, so the
+            other fields can be out of date. A report omits this field unless it is true.
     """
 
     instances: tuple[ServiceInstance, ...] = ()
@@ -68,6 +70,7 @@ class ServiceStatus:
     resources: tuple[str, ...] = ()
     interrupted_for_ms: int = 0
     is_disabled: bool = False
+    is_unmanaged: bool = False
 
     def get_instance(self, node: str, followed_resource: str) -> ServiceInstance:
         """Return the state of the service on a member of the partition."""
@@ -84,6 +87,7 @@ class ServiceStatus:
             "resources": list(self.resources),
             "interrupted_for_ms": self.interrupted_for_ms,
             "is_disabled": self.is_disabled,
+            **({"is_unmanaged": True} if self.is_unmanaged else {}),
         }
 
 
@@ -108,6 +112,7 @@ def read_service_status(resource: FieldReader) -> ServiceStatus:
         resources=tuple(filter(keep_valid_name, names)),
         interrupted_for_ms=service.read_integer("interrupted_for_ms"),
         is_disabled=service.read_boolean("is_disabled"),
+        is_unmanaged=service.values.get("is_unmanaged") is True,
     )
 
 

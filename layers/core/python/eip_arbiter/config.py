@@ -69,7 +69,7 @@ class Settings:
     Attributes:
         table_name: The DynamoDB table with the state and the history of all clusters.
         bus_name: The EventBridge bus on which notifications are published.
-        policy: The timeouts and grace periods that the failover rules use.
+        policy: The timeouts and grace periods that decisions use.
         moves_routes: Whether the stack supports overlay IPs, which are private IPs that are moved
             by changing routes in VPC route tables.
         routes_role: The ARN of the IAM role to assume for changing routes, or "" to use the

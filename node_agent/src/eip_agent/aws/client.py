@@ -87,13 +87,11 @@ class Credentials:
         access_key: The access key ID.
         secret_key: The secret access key.
         token: The session token of temporary credentials, or None.
-        expires_at: The expiration in seconds since the epoch, or None if none is known.
     """
 
     access_key: str
     secret_key: str
     token: str | None = None
-    expires_at: int | None = None
 
 
 class CredentialProvider(Protocol):

@@ -157,3 +157,14 @@ class SlowService(_WebService):
     def break_start(self, node: str, resource: str = resource) -> None:
         """Make each start of a resource fail on one node."""
         self.cluster.node(node).install(f"{_SLOW_SETTINGS}/{resource}.broken", "")
+
+
+class ClonedSlowService(SlowService):
+    """`SlowService` as a clone. An instance closes its port at the beginning of its stop."""
+
+    runs_on_all_nodes = True
+
+    def __init__(self, environment: Environment) -> None:
+        super().__init__(environment)
+        self.top_resource = f"{self.resource}-clone"
+        self._options += " clone"

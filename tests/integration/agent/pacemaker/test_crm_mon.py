@@ -139,3 +139,11 @@ def test_fencing_state_follows_the_latest_attempt(
     assert parse_nodes(root, "n2").fencing == {}
     root.findall("summary/cluster_options")[0].set("stonith-enabled", "true")
     assert parse_nodes(root, "n2").fencing == {"n1": expected}
+
+
+@pytest.mark.parametrize(
+    ("policy", "stops"), [("stop", True), ("demote", True), ("ignore", False), ("freeze", False)]
+)
+def test_no_quorum_policy_is_parsed_in_partition_with_quorum(policy: str, stops: bool) -> None:
+    root = load("healthy.n1", 'no-quorum-policy="ignore"', f'no-quorum-policy="{policy}"')
+    assert parse_nodes(root, "n1").stops_without_quorum == stops

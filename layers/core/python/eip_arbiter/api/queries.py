@@ -5,7 +5,7 @@ action except `list` requires the request field `cluster`. Those actions raise `
 cluster is unknown.
 
 Terms:
-    arbiter: The control plane, whose rules decide which node gets each floating IP (`Address`).
+    arbiter: The control plane, which decides which node gets each floating IP (`Address`).
     holder: The active node, which is the node that a floating IP is assigned to.
     claim: A node's report that it is starting or running the service, and so needs the IP.
     challenge: A period that starts when another node claims the holder's IP. The holder loses the
@@ -36,7 +36,6 @@ from eip_arbiter.api.requests import (
     UnavailableError,
     load_cluster,
 )
-from eip_arbiter.arbitration import history
 from eip_arbiter.arbitration.discovery import plan_sync
 from eip_arbiter.decision import decide
 from eip_arbiter.decision.context import RuleContext
@@ -140,7 +139,7 @@ def get_history(deps: Dependencies, payload: Payload) -> dict[str, Any]:
 
     Returns:
         `outcome` ("ok"), `cluster`, `entries` and `message`. `message` repeats the newest entry.
-        In each entry, `rule` names the cause, which is either a rule's ID or an operator's action.
+        In each entry, `rule` names the cause, which is either a `Reason` or an operator's action.
         `facts` has the information from the entry's message as separate fields, for scripts.
         `next_token` is None if there are no older entries.
     """
@@ -264,8 +263,8 @@ def _format_address(cluster: ClusterHealth, health: AddressHealth) -> dict[str, 
     - `failover`: Whether a standby node could run the service and get the IP, as "yes", "no" or
       "unknown". This does not cover quorum and fencing after a failure of the active node.
     - `phase`: "moving" until EC2 confirms a move, and "settled" otherwise.
-    - `granted_by`: The ID of the rule that made the current grant.
-    - `now`: The decision that the rules would make if they were evaluated now.
+    - `granted_by`: The name of the reason for the current grant.
+    - `now`: The step that the arbiter would take now.
     """
     context, address = health.context, health.context.address
     decision = decide(context.state, address.resource, context.policy, context.now_ms)
@@ -290,7 +289,7 @@ def _format_address(cluster: ClusterHealth, health: AddressHealth) -> dict[str, 
         "granted_by": address.rule,
         "request": _format_request(context),
         "split_brain": address.split_brain_claimant is not None,
-        "now": {"rule": decision.rule, "message": decision.message},
+        "now": {"rule": decision.rule.value, "message": decision.message},
     }
 
 
@@ -461,7 +460,7 @@ def _list_passed_checks(
             standby nodes are omitted.
     """
     for health in cluster.addresses:
-        holder, label = health.context.holder, history.describe_address(health.context.address)
+        holder, label = health.context.holder, health.context.address.label
         if holder and holder is find_node_with_ip(health.context) and health.serving == "yes":
             names = join_names(health.service_resources)
             yield "address", True, f"{holder.name} has {label} and runs {names}."
@@ -478,7 +477,7 @@ def _list_standby_checks(
     cluster: ClusterHealth, health: AddressHealth, dry_run: str
 ) -> Iterator[Check]:
     """Yield a passed check for each standby node that is ready, or is excluded on purpose."""
-    label = history.describe_address(health.context.address)
+    label = health.context.address.label
     for node in list_standby_nodes(health.context):
         exclusion = health.readiness.node_reasons.get(node.instance_id)
         if not exclusion:

@@ -35,7 +35,8 @@ from eip_arbiter.config import (
     QUICK_ATTEMPTS,
     QUICK_TIMEOUT_SECONDS,
 )
-from eip_arbiter.ports import ALREADY_ASSOCIATED, Ec2Error, FailureKind
+from eip_arbiter.decision.models import FailureKind
+from eip_arbiter.ports import ALREADY_ASSOCIATED, Ec2Error
 
 THROTTLING_CODES = (
     "RequestLimitExceeded",
@@ -60,7 +61,7 @@ EC2_CONFIG = _build_config(EC2_CONNECT_SECONDS, EC2_READ_SECONDS, attempts=1)
 """The configuration for moves and their dry runs. A move has a deadline, which botocore's automatic
 retries could exceed, so they are off. `call_with_retry` retries instead, if time permits."""
 EC2_ROUTE_READ_CONFIG = _build_config(connect_seconds=0.5, read_seconds=0.5, attempts=1)
-"""The configuration for reading route tables before and after a route change. The routes are
+"""The configuration for reading route tables just before a route change. The routes are
 changed even if a read fails. The timeouts are short so that moving an overlay IP takes no longer
 than moving an Elastic IP with one retry."""
 EC2_RECONCILER_CONFIG = _build_config(EC2_CONNECT_SECONDS, EC2_READ_SECONDS, attempts=2)

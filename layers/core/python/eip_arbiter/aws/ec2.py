@@ -42,7 +42,7 @@ from eip_arbiter.aws.tags import (
     validate_stack_tag,
 )
 from eip_arbiter.config import EC2_RETRY_WINDOW_SECONDS, Settings
-from eip_arbiter.decision.models import Address, Node
+from eip_arbiter.decision.models import Address, FailureKind, Node
 from eip_arbiter.ports import (
     DEADLINE_TOO_NEAR,
     ROUTES_NOT_CHANGED,
@@ -53,7 +53,6 @@ from eip_arbiter.ports import (
     UNAUTHORIZED,
     Association,
     Ec2Error,
-    FailureKind,
     FloatingIps,
     TaggedAddresses,
     TagScan,
@@ -126,20 +125,17 @@ class ElasticIpProvider:
         private_ip: str,
         instance_id: str = "",
         *,
-        allow_reassociation: bool = True,
         trust_describe: bool = False,  # noqa: ARG002 - this provider makes no Describe call here
     ) -> str:
         """Associate the Elastic IP with a node's private IP, and return the association ID.
 
-        With `allow_reassociation`, the same call removes the old association, so the Elastic IP is
-        never left unassociated. `instance_id` is "" if the instance has several interfaces.
+        The same call removes the old association, so the Elastic IP is never left unassociated.
+        `instance_id` is "" if the instance has several interfaces.
 
         Raises:
             Ec2Error: EC2 denied the call for every target ID, or a call failed for another reason.
         """
-        send = partial(
-            self._send_associate, elastic_ip, private_ip, AllowReassociation=allow_reassociation
-        )
+        send = partial(self._send_associate, elastic_ip, private_ip)
         retry_deadline = time.monotonic() + EC2_RETRY_WINDOW_SECONDS
         denials: list[Ec2Error] = []
         for target_id in self._order_targets(interface_id, instance_id):
@@ -174,7 +170,7 @@ class ElasticIpProvider:
         Return None if EC2 would accept the call. Like `associate`, this method tries the other
         target ID if EC2 refuses the first.
         """
-        send = partial(self._send_associate, elastic_ip, private_ip, AllowReassociation=True)
+        send = partial(self._send_associate, elastic_ip, private_ip)
         codes = []
         for target_id in self._order_targets(interface_id, instance_id):
             code: str | None = send(target_id, call_dry_run)
@@ -199,12 +195,11 @@ class ElasticIpProvider:
             if error.code != "InvalidAssociationID.NotFound":
                 raise
 
-    def locate(self, elastic_ip: ElasticIp, after_ms: int = 0) -> Association | None:
-        """Wait `after_ms`, then return the Elastic IP's association, or None if it has none.
+    def locate(self, elastic_ip: ElasticIp) -> Association | None:
+        """Return the Elastic IP's association, or None if it has none.
 
         The result might not reflect a recent move, because EC2 is eventually consistent.
         """
-        time.sleep(after_ms / 1000)
         ids = [elastic_ip.allocation_id]
         response = call_with_retry(self._client.describe_addresses, AllocationIds=ids)
         return _parse_association(response["Addresses"][0])
@@ -247,12 +242,10 @@ class ElasticIpProvider:
         private_ip: str,
         target_id: str,
         call_ec2: Callable[..., Any],
-        **options: bool,
     ) -> Any:
         """Send AssociateAddress for an instance ID or interface ID, and return the result.
 
-        `call_ec2` is `call_once`, `call_with_retry` or `call_dry_run`. `options` are additional
-        request parameters.
+        `call_ec2` is `call_once`, `call_with_retry` or `call_dry_run`.
         """
         id_key = "InstanceId" if target_id.startswith("i-") else "NetworkInterfaceId"
         request = {
@@ -260,7 +253,7 @@ class ElasticIpProvider:
             "PrivateIpAddress": private_ip,
             id_key: target_id,
         }
-        return call_ec2(self._client.associate_address, **request, **options)
+        return call_ec2(self._client.associate_address, **request, AllowReassociation=True)
 
 
 class Ec2:

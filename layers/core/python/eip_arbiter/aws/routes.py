@@ -46,7 +46,7 @@ from eip_arbiter.aws.tags import (
     validate_stack_tag,
 )
 from eip_arbiter.config import EC2_CALL_MS, EC2_CONNECT_SECONDS, EC2_READ_SECONDS
-from eip_arbiter.decision.models import Address, build_location_id
+from eip_arbiter.decision.models import Address, FailureKind, build_location_id
 from eip_arbiter.ports import (
     DEADLINE_TOO_NEAR,
     ROUTES_NOT_CHANGED,
@@ -54,7 +54,6 @@ from eip_arbiter.ports import (
     TAG_STACK,
     Association,
     Ec2Error,
-    FailureKind,
     TaggedAddresses,
 )
 
@@ -245,22 +244,20 @@ class RouteProvider:
         *,
         stack: str = "",
         monotonic: Callable[[], float] = time.monotonic,
-        sleep: Callable[[float], None] = time.sleep,
         new_pool: Callable[[int], Executor] = ThreadPoolExecutor,
     ) -> None:
         """Initialize the provider.
 
         Args:
-            client: The client for route changes and tag scans.
+            client: The client for route changes, lookups and tag scans.
             read_client: The client that reads route tables during a move. It has the short timeouts
                 of `clients.EC2_ROUTE_READ_CONFIG`, so that a slow read barely delays the move.
             stack: The name of this CloudFormation stack.
-            monotonic: A clock that returns seconds. The simulation tests replace `monotonic`,
-                `sleep` and `new_pool` to run in virtual time.
-            sleep: A function that waits for the given number of seconds.
+            monotonic: A clock that returns seconds. The simulation tests replace `monotonic`
+                and `new_pool` to run in virtual time.
             new_pool: A function that creates an executor with the given number of workers.
         """
-        self._monotonic, self._sleep, self._new_pool = monotonic, sleep, new_pool
+        self._monotonic, self._new_pool = monotonic, new_pool
         self._client, self._read_client, self._stack = client, read_client, stack
 
     def associate(
@@ -270,7 +267,6 @@ class RouteProvider:
         private_ip: str,  # noqa: ARG002 - a route targets an interface, not a private IP
         instance_id: str = "",  # noqa: ARG002 - a route change needs no permission on the instance
         *,
-        allow_reassociation: bool = True,  # noqa: ARG002 - a route always has a previous target
         trust_describe: bool = False,
     ) -> str:
         """Point the overlay IP's route in every table to the interface; return an association ID.
@@ -313,13 +309,13 @@ class RouteProvider:
     def disassociate(self, association_id: str) -> None:
         """Do nothing, because a move replaces each route in one call and never deletes a route."""
 
-    def locate(self, overlay: OverlayIp, after_ms: int = 0) -> Association | None:
-        """Wait `after_ms`, then return the target of the IP's routes, or None if it has no routes.
+    def locate(self, overlay: OverlayIp) -> Association | None:
+        """Return the target of the IP's routes, or None if it has no routes.
 
         The result might not reflect a recent move, because EC2 is eventually consistent.
         """
-        self._sleep(after_ms / 1000)
-        return _build_association(overlay, self._read_tables(overlay))
+        tables = _describe_tables(self._client, "route-table-id", *overlay.route_table_ids)
+        return _build_association(overlay, tables)
 
     def dry_run(self, overlay: OverlayIp, interface_id: str, *_unused: str) -> str | None:
         """Make a ReplaceRoute dry run for each table in parallel.

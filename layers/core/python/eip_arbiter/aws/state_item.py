@@ -34,6 +34,9 @@ from eip_arbiter.decision.models import (
 NODE_MAPS = ("nodes", "reports", "challenge_since_ms", "ec2_events")
 """The attributes that are maps by the instance IDs of registered nodes."""
 
+_UNUSED_BY_AGENTS = ("rule", "move_reason", "checked_at_ms", "is_location_verified")
+"""The fields of an address that are left out of responses, to keep each heartbeat small."""
+
 Changes = dict[tuple[str, ...], Any]
 """New values by document path, such as `("addresses", "eip")`. None removes the attribute."""
 
@@ -142,5 +145,8 @@ def encode_state_response(state: ClusterState) -> dict[str, Any]:
     The body contains the state that the node would otherwise read from DynamoDB. It has the format
     of a GetItem response, so that the node can parse both sources with the same code.
     """
-    item = {name: to_attribute(value) for name, value in encode_state_for_nodes(state).items()}
-    return {"Item": item}
+    item = encode_state_for_nodes(state)
+    for address in item["addresses"].values():
+        for name in _UNUSED_BY_AGENTS:
+            address.pop(name, None)
+    return {"Item": {name: to_attribute(value) for name, value in item.items()}}

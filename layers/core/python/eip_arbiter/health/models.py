@@ -2,7 +2,7 @@
 
 `health.problems` builds a list of `Problem` records, which alerts, the API and the dashboard
 present. The other records hold the results of the *reconciler*, a Lambda function that checks every
-cluster once a minute. The results are only reported to operators. No failover rule depends on them.
+cluster once a minute. The results are only reported to operators. No decision depends on them.
 
 The *holder* of a floating IP is the node that the arbiter has assigned the IP to. Times whose names
 end in `at_ms`, `since_ms` or `until_ms` are in milliseconds since the epoch.

@@ -1,5 +1,5 @@
 """The reconciler, a Lambda function that checks every cluster once a minute.
 
-The reconciler compares the stored state with EC2, sends alerts about problems, and resumes stalled
+The reconciler compares the stored state with EC2, sends alerts about problems, and retries stalled
 moves. To move a floating IP, the reconciler calls the `arbitration` package in its own process.
 """

@@ -6,16 +6,16 @@
     n2: {next_within: 500 ms, resources: {eip: starting for 500 ms}, pending_claims: [eip],
          lost: {n1: 3.5 s}, challenging_for: 3 s}
   addresses: {eip: {holder: n1}}
-  expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.0 s)"
+  expect: {rule: active-node-silent, kind: grant, to: n2, call: move}
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting"
 
 - name: one-millisecond-left-to-respond
   description: The challenge times out in one millisecond.
   extends: power-loss-of-the-holder
   changes: {nodes.n2.challenging_for: 2.999 s}
-  near_miss_of: R070
-  expect: {rule: R999, kind: keep}
-  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 0.0 s left to report"
+  near_miss: true
+  expect: {rule: waiting, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now, although n2 claims it"
 
 - name: two-of-three-nodes-lost
   description: >-
@@ -27,8 +27,8 @@
          pending_claims: [eip], lost: {n1: 20 s, n3: 20 s}, challenging_for: 20 s}
     n3: {received: 25 s ago}
   addresses: {eip: {holder: n1}}
-  expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (9.0 s)"
+  expect: {rule: active-node-silent, kind: grant, to: n2, call: move}
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting"
 
 - name: holder-is-suspected-after-another-node
   description: >-
@@ -36,9 +36,9 @@
     node does not shorten the holder's time to respond.
   extends: two-of-three-nodes-lost
   changes: {nodes.n2.lost.n1: 1 s}
-  near_miss_of: R070
-  expect: {rule: R999, kind: keep}
-  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 5.0 s left to report"
+  near_miss: true
+  expect: {rule: waiting, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now, although n2 claims it"
 
 - name: member-holder-missed-its-report-deadline
   description: >-
@@ -49,16 +49,16 @@
     n2: {next_within: 500 ms, resources: {eip: starting for 12 s}, pending_claims: [eip],
          challenging_for: 12 s}
   addresses: {eip: {holder: n1}}
-  expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (11.0 s)"
+  expect: {rule: active-node-silent, kind: grant, to: n2, call: move}
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting"
 
 - name: member-holder-is-not-yet-overdue
   description: One millisecond earlier, the holder still has time to report.
   extends: member-holder-missed-its-report-deadline
   changes: {nodes.n1.received: 10.999 s ago}
-  near_miss_of: R070
-  expect: {rule: R999, kind: keep}
-  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 0.0 s left to report"
+  near_miss: true
+  expect: {rule: waiting, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now, although n2 claims it"
 
 - name: holder-responded-and-then-fell-silent
   description: n1 responded to the challenge 4 s ago, and its next report is overdue.
@@ -67,8 +67,8 @@
     n2: {next_within: 500 ms, resources: {eip: starting for 500 ms}, pending_claims: [eip],
          lost: {n1: 25 s}, challenging_for: 25 s}
   addresses: {eip: {holder: n1}}
-  expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (4.0 s)"
+  expect: {rule: active-node-silent, kind: grant, to: n2, call: move}
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting"
 
 - name: claim-delayed-by-eventbridge
   description: >-
@@ -76,8 +76,8 @@
     no later report from n2 has arrived.
   extends: holder-responded-and-then-fell-silent
   changes: {nodes.n2.late: 1.001 s}
-  near_miss_of: R070
-  expect: {rule: R072, kind: update}
+  near_miss: true
+  expect: {rule: split-brain, kind: update}
   message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: holder-is-dead-and-no-node-claims
@@ -85,60 +85,39 @@
     The holder is dead, but no node claims the address. Silence alone never moves an address.
   extends: power-loss-of-the-holder
   changes: {nodes.n2.resources: {eip: stopped for 60 s}}
-  near_miss_of: R070
-  expect: {rule: R999, kind: keep, routine: true}
+  near_miss: true
+  expect: {rule: unchanged, kind: keep}
   message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
 
 - name: survivor-lacks-the-private-ip
   description: The only survivor lacks the private IP that the address maps to.
   extends: power-loss-of-the-holder
   changes: {nodes.n2.lacks_private_ip: true}
-  near_miss_of: R070
-  expect: {rule: R999, kind: keep}
+  near_miss: true
+  expect: {rule: waiting, kind: keep}
   message: "n1 keeps 203.0.113.10 (eip): the node that claims it does not have the private IP 10.0.1.10"
 
 - name: grant-is-newer-than-the-challenge
   description: >-
     n1 received the grant a second ago and has not reported since. An earlier challenge does not
-    shorten its time to respond, because the move can interrupt its connection to AWS for up to 20
-    s.
+    shorten its time to respond.
   extends: power-loss-of-the-holder
   changes: {addresses.eip.granted: 1 s ago}
-  near_miss_of: R070
-  expect: {rule: R999, kind: keep}
-  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 22.0 s left to report"
+  near_miss: true
+  expect: {rule: waiting, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now, although n2 claims it"
 
 - name: new-active-node-dies-after-a-late-claim
   description: >-
-    n2 got the IP by a claim that arrived 6 s late, and died before its next report. The move may
-    have interrupted its connection to AWS, so n1 has to wait.
+    n2 got the IP by a claim that arrived 6 s late, and died before its next report. The nodes lost
+    contact after the move, so n2 gets no time to reconnect.
   nodes:
     n1: {next_within: 500 ms, resources: {eip: starting for 12 s}, pending_claims: [eip],
          lost: {n2: 12 s}, challenging_for: 12 s}
     n2: {received: 15 s ago, late: 6 s, resources: {eip: starting for 1 s}, pending_claims: [eip]}
   addresses: {eip: {holder: n2, term: 8, granted: 15 s ago}}
-  expect: {rule: R999, kind: keep}
-  message: "n2 keeps 203.0.113.10 (eip) for now: n1 claims it, and n2 has 8.0 s left to report"
-
-- name: grace-period-of-the-new-active-node-has-ended
-  description: >-
-    The move was 23 s ago. n2 has had 20 s to reconnect and 3 s to report.
-  extends: new-active-node-dies-after-a-late-claim
-  changes: {nodes.n1.resources.eip: starting for 6 s, nodes.n2.received: 23 s ago,
-            addresses.eip.granted: 23 s ago}
-  expect: {rule: R070, kind: grant, to: n1}
-  message: "n1 gets 203.0.113.10 (eip): n2 stopped reporting (3.0 s)"
-
-- name: holder-that-is-not-registered
-  description: >-
-    The address is on an instance that the arbiter does not know, as after a first deployment.
-  nodes:
-    n1: {}
-    n2: {next_within: 500 ms, resources: {eip: started for 60 s}, pending_claims: [eip],
-         challenging_for: 3 s}
-  addresses: {eip: {holder: i-0000000000000beef, term: 0}}
-  expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip): i-0000000000000beef stopped reporting (3.0 s)"
+  expect: {rule: active-node-silent, kind: grant, to: n1, call: move}
+  message: "n1 gets 203.0.113.10 (eip): n2 stopped reporting"
 
 - name: former-holders-heartbeat-comes-late
   description: >-
@@ -146,8 +125,8 @@
     while n1 was the holder. Such a claim counts only if the node lists it as pending.
   extends: former-holder-claims-again
   changes: {nodes.n1.pending_claims: []}
-  near_miss_of: R070
-  expect: {rule: R999, kind: keep, routine: true}
+  near_miss: true
+  expect: {rule: unchanged, kind: keep}
   message: "n2 keeps 203.0.113.10 (eip): no other node claims it"
 
 - name: former-holder-claims-again
@@ -157,8 +136,8 @@
     n1: {next_within: 10 s, resources: {eip: started for 60 s}, pending_claims: [eip], challenging_for: 12 s}
     n2: {received: 12 s ago, resources: {eip: started for 20 s}}
   addresses: {eip: {holder: n2, term: 8, granted: 40 s ago}}
-  expect: {rule: R070, kind: grant, to: n1}
-  message: "n1 gets 203.0.113.10 (eip): n2 stopped reporting (12.0 s)"
+  expect: {rule: active-node-silent, kind: grant, to: n1, call: move}
+  message: "n1 gets 203.0.113.10 (eip): n2 stopped reporting"
 
 - name: minority-partition-waits-twice-as-long
   description: >-
@@ -166,8 +145,8 @@
     a few reports, so it gets twice as long to respond.
   extends: two-of-three-nodes-lost
   changes: {nodes.n1.received: 5 s ago}
-  near_miss_of: R070
-  expect: {rule: R072, kind: update}
+  near_miss: true
+  expect: {rule: split-brain, kind: update}
   message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: node-boots-into-a-partition
@@ -176,9 +155,9 @@
     challenged, so the arbiter waits until its next steady-state report is overdue.
   extends: power-loss-of-the-holder
   changes: {nodes.n1.members: [n1]}
-  near_miss_of: R070
-  expect: {rule: R999, kind: keep}
-  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 8.0 s left to report"
+  near_miss: true
+  expect: {rule: waiting, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now, although n2 claims it"
 
 - name: holder-that-cannot-read-its-pacemaker
   description: >-
@@ -189,16 +168,16 @@
     nodes.n1.received: 200 ms ago
     nodes.n1.pacemaker: unknown
     nodes.n1.resources.eip: unknown for 2.8 s
-  expect: {rule: R070, kind: grant, to: n2}
+  expect: {rule: active-node-silent, kind: grant, to: n2, call: move}
   message: "n2 gets 203.0.113.10 (eip): Corosync or Pacemaker stopped responding on n1"
 
 - name: holder-that-could-not-read-its-pacemaker-once
   description: A single failed Pacemaker query does not show whether the service is running.
   extends: holder-that-cannot-read-its-pacemaker
   changes: {nodes.n1.resources.eip: unknown for 300 ms}
-  near_miss_of: R070
-  expect: {rule: R999, kind: keep}
-  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 2.5 s left to report"
+  near_miss: true
+  expect: {rule: waiting, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now, although n2 claims it"
 
 - name: holder-whose-agent-does-not-know-the-resource
   description: >-
@@ -208,14 +187,14 @@
   changes:
     nodes.n1.received: 200 ms ago
     nodes.n1.resources: {vip: started for 60 s}
-  expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.0 s)"
+  expect: {rule: active-node-silent, kind: grant, to: n2, call: move}
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting"
 
 - name: holder-reported-just-under-3-seconds-ago
   description: During a long challenge, silence is measured from the holder's last report.
   extends: holder-responded-and-then-fell-silent
   changes: {nodes.n1.received: 2.999 s ago}
-  expect: {rule: R072, kind: update}
+  expect: {rule: split-brain, kind: update}
   message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: member-holder-has-not-responded-yet
@@ -225,8 +204,8 @@
     nodes.n1.received: 9.5 s ago
     nodes.n2.challenging_for: 9 s
     nodes.n2.resources.eip: starting for 9 s
-  expect: {rule: R999, kind: keep}
-  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 2.0 s left to report"
+  expect: {rule: waiting, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now, although n2 claims it"
 
 - name: holder-state-is-unknown-for-3-seconds
   description: Silence is measured from when the state of the holder's resource became unknown.
@@ -235,28 +214,28 @@
     nodes.n1.received: 0 s ago
     nodes.n1.pacemaker: unknown
     nodes.n1.resources.eip: unknown for 3 s
-  expect: {rule: R070, kind: grant, to: n2}
+  expect: {rule: active-node-silent, kind: grant, to: n2, call: move}
   message: "n2 gets 203.0.113.10 (eip): Corosync or Pacemaker stopped responding on n1"
 
 - name: holder-state-is-unknown-for-just-under-3-seconds
   description: The holder has one millisecond left to read its state.
   extends: holder-state-is-unknown-for-3-seconds
   changes: {nodes.n1.resources.eip: unknown for 2.999 s}
-  expect: {rule: R999, kind: keep}
-  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 0.0 s left to report"
+  expect: {rule: waiting, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now, although n2 claims it"
 
 - name: online-holder-reports-an-unknown-state
   description: An unknown resource state counts as silence even if Pacemaker is online.
   extends: holder-that-cannot-read-its-pacemaker
   changes: {nodes.n1.pacemaker: online}
-  expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.0 s)"
+  expect: {rule: active-node-silent, kind: grant, to: n2, call: move}
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting"
 
 - name: holder-cannot-confirm-a-started-resource
   description: A started resource is not a claim while the node cannot query Pacemaker.
   extends: holder-that-cannot-read-its-pacemaker
   changes: {nodes.n1.resources.eip: started for 60 s}
-  expect: {rule: R070, kind: grant, to: n2}
+  expect: {rule: active-node-silent, kind: grant, to: n2, call: move}
   message: "n2 gets 203.0.113.10 (eip): Corosync or Pacemaker stopped responding on n1"
 
 - name: restarted-holder-omits-the-resource
@@ -265,61 +244,18 @@
     agent started.
   extends: holder-responded-and-then-fell-silent
   changes: {nodes.n1.received: 0 s ago, nodes.n1.resources: {}, nodes.n1.agent_started: 4 s ago}
-  expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.0 s)"
+  expect: {rule: active-node-silent, kind: grant, to: n2, call: move}
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting"
 
 - name: recently-restarted-holder-omits-the-resource
   description: The agent started one second later, so the holder still has time to report.
   extends: restarted-holder-omits-the-resource
   changes: {nodes.n1.agent_started: 3 s ago}
-  expect: {rule: R999, kind: keep}
-  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 1.0 s left to report"
-
-- name: grace-period-of-the-new-active-node-is-about-to-end
-  description: n2 has one millisecond left to reconnect and report.
-  extends: grace-period-of-the-new-active-node-has-ended
-  changes: {addresses.eip.granted: 22.999 s ago}
-  expect: {rule: R999, kind: keep}
-  message: "n2 keeps 203.0.113.10 (eip) for now: n1 claims it, and n2 has 0.0 s left to report"
-
-- name: new-holder-reported-right-after-the-move
-  description: >-
-    A report from within a second of the move may predate the move, so n1 still gets time to
-    reconnect to AWS.
-  extends: holder-responded-and-then-fell-silent
-  changes:
-    addresses.eip.granted: 5 s ago
-    nodes.n1.received: 4.1 s ago
-    nodes.n1.resources.eip: starting for 9 s
-    nodes.n1.next_within: 1 s
-    nodes.n2.challenging_for: 4.9 s
-  expect: {rule: R999, kind: keep}
-  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 18.0 s left to report"
-
-- name: new-holder-reconnected-and-then-died
-  description: n1 sent a report 1.1 s after the move, so it needs no time to reconnect.
-  extends: new-holder-reported-right-after-the-move
-  changes: {nodes.n1.received: 3.1 s ago, nodes.n1.late: 800 ms}
-  expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.1 s)"
-
-- name: new-holder-started-the-service-and-then-died
-  description: >-
-    The report is delayed, but the newly started service shows that it was sent after the move.
-  extends: new-holder-reconnected-and-then-died
-  changes: {nodes.n1.late: 1.9 s, nodes.n1.resources.eip: started for 1 s}
-  expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.1 s)"
-
-- name: new-holder-ran-the-service-before-the-move
-  description: A service that started before the move does not show that n1 has reconnected.
-  extends: new-holder-started-the-service-and-then-died
-  changes: {nodes.n1.resources.eip: started for 9 s}
-  expect: {rule: R072, kind: update}
-  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
+  expect: {rule: waiting, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now, although n2 claims it"
 
 - name: another-ip-has-just-moved-to-the-holder
-  description: The move of another IP can also interrupt the holder's connection to AWS.
+  description: The move of another IP gives the holder no time to reconnect.
   extends: holder-responded-and-then-fell-silent
   changes:
     addresses.vip.holder: n1
@@ -327,25 +263,15 @@
     addresses.vip.granted: 4 s ago
     nodes.n1.received: 4.1 s ago
     nodes.n2.challenging_for: 4 s
-  expect: {rule: R999, kind: keep}
-  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 19.0 s left to report"
-
-- name: another-ip-moved-to-the-holder-23-seconds-ago
-  description: The holder has had 20 s to reconnect and 3 s to report.
-  extends: another-ip-has-just-moved-to-the-holder
-  changes:
-    addresses.vip.granted: 23 s ago
-    nodes.n1.received: 23.1 s ago
-    nodes.n2.challenging_for: 23 s
-  expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.0 s)"
+  expect: {rule: active-node-silent, kind: grant, to: n2, call: move}
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting"
 
 - name: claimant-that-cannot-read-its-pacemaker
   description: A start is not a claim while the node cannot query Pacemaker.
   extends: power-loss-of-the-holder
   changes: {nodes.n2.pacemaker: unknown}
-  near_miss_of: R070
-  expect: {rule: R999, kind: keep, routine: true}
+  near_miss: true
+  expect: {rule: unchanged, kind: keep}
   message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
 
 - name: arbiter-has-just-returned
@@ -354,16 +280,16 @@
     the arbiter, which also hid the reports of n1.
   extends: holder-responded-and-then-fell-silent
   changes: {gap_ended: 2.999 s ago}
-  near_miss_of: R070
-  expect: {rule: R072, kind: update}
+  near_miss: true
+  expect: {rule: split-brain, kind: update}
   message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: holder-stays-silent-after-the-arbiter-has-returned
   description: n1 has had 3 s to report since the gap ended.
   extends: arbiter-has-just-returned
   changes: {gap_ended: 3 s ago}
-  expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.0 s)"
+  expect: {rule: active-node-silent, kind: grant, to: n2, call: move}
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting"
 
 - name: another-node-challenged-before-an-outage
   description: >-
@@ -375,5 +301,48 @@
          lost: {n1: 3.5 s}, challenging_for: 100 ms}
     n3: {received: 3.5 s ago, next_within: 1 s, lost: {n1: 0 s}, challenging_for: 3.5 s}
   addresses: {eip: {holder: n1}}
-  expect: {rule: R999, kind: keep}
-  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 2.9 s left to report"
+  expect: {rule: waiting, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now, although n2 claims it"
+
+- name: holder-reconnects-after-a-move-during-a-split-brain
+  description: >-
+    The IP moved to n1 while both nodes ran the service. That move can interrupt the connection of
+    n1 to AWS, so n1 gets 20 s to reconnect and 3 s to report.
+  nodes:
+    n1: {received: 24 s ago, next_within: 1 s, resources: {eip: started for 10 s}, lost: {n2: 16 s}}
+    n2: {next_within: 1 s, resources: {eip: started for 60 s}, pending_claims: [eip],
+         lost: {n1: 40 s}, challenging_for: 40 s}
+  addresses: {eip: {holder: n1, granted: 22.999 s ago}}
+  expect: {rule: waiting, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now, although n2 claims it"
+
+- name: time-to-reconnect-has-ended
+  description: The move was 23 s ago.
+  extends: holder-reconnects-after-a-move-during-a-split-brain
+  changes: {addresses.eip.granted: 23 s ago}
+  near_miss: true
+  expect: {rule: active-node-silent, kind: grant, to: n2, call: move}
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting"
+
+- name: partition-began-after-the-move
+  description: The move was not during this split-brain, so n1 gets no time to reconnect.
+  extends: holder-reconnects-after-a-move-during-a-split-brain
+  changes: {nodes.n2.lost.n1: 22 s}
+  near_miss: true
+  expect: {rule: active-node-silent, kind: grant, to: n2, call: move}
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting"
+
+- name: claimant-started-the-service-after-the-move
+  description: Only n1 ran the service at the time of the move, so n1 gets no time to reconnect.
+  extends: holder-reconnects-after-a-move-during-a-split-brain
+  changes: {nodes.n2.resources.eip: started for 22 s}
+  near_miss: true
+  expect: {rule: active-node-silent, kind: grant, to: n2, call: move}
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting"
+
+- name: holder-dies-in-maintenance-mode
+  description: Maintenance mode does not keep the IP from a node that runs the service.
+  extends: power-loss-of-the-holder
+  changes: {nodes.n1.pacemaker: maintenance}
+  expect: {rule: active-node-silent, kind: grant, to: n2, call: move}
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting"

@@ -1,20 +1,19 @@
 - name: split-brain
-  description: >-
-    The nodes are partitioned, both run the service, and the holder responds to the challenge.
+  description: The nodes are partitioned. Both run the service, and both report to the arbiter.
   nodes:
     n1: {received: 200 ms ago, next_within: 1 s, resources: {eip: started for 60 s}, lost: {n2: 3 s},
          challenging_for: 3 s}
     n2: {next_within: 500 ms, resources: {eip: starting for 500 ms}, pending_claims: [eip],
          lost: {n1: 3 s}, challenging_for: 3 s}
   addresses: {eip: {holder: n1}}
-  expect: {rule: R072, kind: update}
+  expect: {rule: split-brain, kind: update}
   message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: split-brain-is-already-recorded
   description: The same node was refused before. It is refused again, without another record.
   extends: split-brain
   changes: {addresses.eip.claimant: n2}
-  expect: {rule: R072, kind: keep}
+  expect: {rule: split-brain, kind: keep}
   message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: report-at-the-same-time-as-the-challenge
@@ -23,26 +22,26 @@
     as a response.
   extends: split-brain
   changes: {nodes.n1.received: 3 s ago}
-  near_miss_of: R072
-  expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.0 s)"
+  near_miss: true
+  expect: {rule: active-node-silent, kind: grant, to: n2, call: move}
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting"
 
 - name: report-just-before-the-challenge
-  description: The holder has not reported since the link failed, but still has time to respond.
+  description: n2 has lost contact with n1 and starts the service. n1 still has time to report.
   nodes:
     n1: {received: 2.951 s ago, next_within: 1 s, resources: {eip: started for 60 s}}
     n2: {next_within: 500 ms, resources: {eip: starting for 500 ms}, pending_claims: [eip],
          lost: {n1: 2.95 s}, challenging_for: 2.95 s}
   addresses: {eip: {holder: n1}}
-  expect: {rule: R999, kind: keep}
-  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 0.1 s left to report"
+  expect: {rule: waiting, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now, although n2 claims it"
 
 - name: report-just-after-the-challenge
   description: A report that arrives after the challenge began counts as a response.
   extends: report-just-before-the-challenge
   changes: {nodes.n1.received: 2.849 s ago}
-  near_miss_of: R999
-  expect: {rule: R072, kind: update}
+  near_miss: true
+  expect: {rule: split-brain, kind: update}
   message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: asymmetric-partition
@@ -54,7 +53,7 @@
     n2: {next_within: 500 ms, resources: {eip: starting for 500 ms}, pending_claims: [eip],
          lost: {n1: 3 s}, challenging_for: 3 s}
   addresses: {eip: {holder: n1}}
-  expect: {rule: R072, kind: update}
+  expect: {rule: split-brain, kind: update}
   message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: claim-from-before-the-grant
@@ -65,15 +64,15 @@
          pending_claims: [eip], challenging_for: 5 s}
     n2: {received: 10 ms ago, next_within: 500 ms, resources: {eip: started for 500 ms}}
   addresses: {eip: {holder: n2, term: 8, granted: 899 ms ago}}
-  expect: {rule: R999, kind: keep, routine: true}
+  expect: {rule: unchanged, kind: keep}
   message: "n2 keeps 203.0.113.10 (eip): no other node claims it"
 
 - name: claim-from-after-the-grant
   description: The same claim, received one millisecond after the grant, is a challenge.
   extends: claim-from-before-the-grant
   changes: {nodes.n1.received: 898 ms ago}
-  expect: {rule: R999, kind: keep}
-  message: "n2 keeps 203.0.113.10 (eip) for now: n1 claims it, and n2 has 3.9 s left to report"
+  expect: {rule: waiting, kind: keep}
+  message: "n2 keeps 203.0.113.10 (eip) for now, although n1 claims it"
 
 - name: clock-went-back-a-little
   description: >-
@@ -81,7 +80,7 @@
     does not make any node count as silent.
   extends: split-brain
   changes: {nodes.n1.received: in 2 s}
-  expect: {rule: R072, kind: update}
+  expect: {rule: split-brain, kind: update}
   message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: holder-agent-restarts
@@ -90,7 +89,7 @@
     incarnation and a sequence number that starts at zero.
   extends: split-brain
   changes: {nodes.n1.incarnation: 2}
-  expect: {rule: R072, kind: update}
+  expect: {rule: split-brain, kind: update}
   message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: delayed-claim-from-before-the-grant
@@ -101,28 +100,28 @@
     nodes.n2.challenging_for: 20 s
     nodes.n2.lost.n1: 20 s
     nodes.n2.late: 5 s
-  expect: {rule: R999, kind: keep, routine: true}
+  expect: {rule: unchanged, kind: keep}
   message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
 
 - name: delayed-claim-from-after-the-grant
   description: A claim that was sent one millisecond after the grant is a challenge.
   extends: delayed-claim-from-before-the-grant
   changes: {nodes.n2.late: 4.999 s}
-  expect: {rule: R072, kind: update}
+  expect: {rule: split-brain, kind: update}
   message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: holder-reported-before-its-grant
   description: A report from before the holder's grant is not a response to the challenge.
   extends: split-brain
   changes: {addresses.eip.granted: 1 s ago, nodes.n1.received: 1.5 s ago}
-  expect: {rule: R999, kind: keep}
-  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 22.0 s left to report"
+  expect: {rule: waiting, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now, although n2 claims it"
 
 - name: holder-reported-after-its-grant
   description: A report from after the holder's grant is a response to the challenge.
   extends: holder-reported-before-its-grant
   changes: {nodes.n1.received: 500 ms ago}
-  expect: {rule: R072, kind: update}
+  expect: {rule: split-brain, kind: update}
   message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: holder-is-a-moment-behind-in-a-planned-move
@@ -134,26 +133,26 @@
     n2: {next_within: 250 ms, resources: {eip: starting for 500 ms}, pending_claims: [eip],
          active_on: [n2], challenging_for: 500 ms}
   addresses: {eip: {holder: n1}}
-  expect: {rule: R999, kind: keep}
-  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 11.0 s left to report"
+  expect: {rule: waiting, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now, although n2 claims it"
 
 - name: holder-sees-the-service-on-both-nodes
   description: Both nodes run the service in one partition.
   extends: holder-is-a-moment-behind-in-a-planned-move
   changes: {nodes.n1.active_on: [n1, n2]}
-  expect: {rule: R072, kind: update}
+  expect: {rule: split-brain, kind: update}
   message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: holder-cannot-reach-the-claimant
   description: Only the holder has noticed the partition.
   extends: holder-is-a-moment-behind-in-a-planned-move
   changes: {nodes.n1.members: [n1]}
-  expect: {rule: R072, kind: update}
+  expect: {rule: split-brain, kind: update}
   message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 
 - name: claimant-has-the-name-of-the-holder
   description: Two instances with one name cannot be in the same partition.
   extends: holder-is-a-moment-behind-in-a-planned-move
   changes: {nodes.n2.name: n1}
-  expect: {rule: R072, kind: update}
+  expect: {rule: split-brain, kind: update}
   message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n1 runs the service too (split-brain)"
