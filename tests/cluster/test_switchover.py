@@ -394,3 +394,20 @@ def test_manual_move_in_maintenance_mode_is_not_reversed(cluster: Cluster, setti
     cluster.service.crash(cluster.active)
     cluster.observe(35)
     cluster.run(f"pcs resource refresh --force; pcs {setting}=false")
+
+
+@scenario("web", downtime_seconds=5, moves=1)
+def test_manual_move_survives_restart_of_corosync_on_old_node(cluster: Cluster) -> None:
+    cluster.run("pcs property set maintenance-mode=true")
+    cluster.observe(12)  # The agents poll Pacemaker every 10 s.
+    cluster.run("nginx -c /etc/nginx/nginx.conf", cluster.standby)
+    cluster.world.associate(cluster.standby, cluster.followed_resource)
+    cluster.service.crash(cluster.active)
+    cluster.observe(15)
+    with cluster.expect_no_gap():
+        cluster.stop_corosync(cluster.active)
+        cluster.observe(10)
+        cluster.machines.start(cluster.active)
+        cluster.rejoin()
+        cluster.observe(10)
+    cluster.run("pcs resource refresh --force; pcs property set maintenance-mode=false")

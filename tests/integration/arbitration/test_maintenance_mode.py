@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import Any
 
+import pytest
 from eip_contract.report import NodeReport
+from eip_contract.service import ServiceInstance, ServiceStatus
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
@@ -28,6 +31,46 @@ def test_manually_moved_ip_stays_until_maintenance_ends_and_is_not_down(
     assert local.query("status", cluster)["state"] != "down"
     local.deliver(cluster.runs("n1", public_ips=()))
     assert cluster.world.holder() == "n1"
+
+
+def report_unmanaged_on_n1(cluster: Cluster, node: str, **changes: Any) -> NodeReport:
+    """Return a report in maintenance mode that still shows the service on n1."""
+    report = cluster.report(node, state="started" if node == "n1" else "stopped", **changes)
+    service = ServiceStatus((ServiceInstance("n1"),), ("n1",), is_unmanaged=True)
+    resources = {"eip": replace(report.resources["eip"], service=service)}
+    return with_maintenance_mode(replace(report, resources=resources))
+
+
+def move_manually_to_n2(cluster: Cluster, local: LocalArbiter) -> None:
+    local.deliver(cluster.runs("n1", peers=(cluster.instance("n2"),)))
+    cluster.world.associate("n2")
+    for _ in range(3):
+        local.deliver(report_unmanaged_on_n1(cluster, "n1", public_ips=()), after_seconds=9)
+        local.deliver(report_unmanaged_on_n1(cluster, "n2", public_ips=(cluster.public_ip,)))
+
+
+def test_manually_moved_ip_stays_if_the_old_node_cannot_read_pacemaker(
+    local_reconciler: LocalReconciler,
+) -> None:
+    cluster, local = local_reconciler.cluster, local_reconciler.local
+    move_manually_to_n2(cluster, local)
+    report = cluster.report("n1", state="unknown", public_ips=())
+    local.deliver(replace(report, pacemaker=replace(report.pacemaker, state="unknown")))
+    local.deliver(report_unmanaged_on_n1(cluster, "n2"), after_seconds=3)
+    assert cluster.world.holder() == "n2"
+
+
+@pytest.mark.parametrize(("survivor", "dead", "is_down"), [("n2", "n1", False), ("n1", "n2", True)])
+def test_status_follows_the_node_that_has_a_manually_moved_ip(
+    local_reconciler: LocalReconciler, survivor: str, dead: str, is_down: bool
+) -> None:
+    cluster, local = local_reconciler.cluster, local_reconciler.local
+    move_manually_to_n2(cluster, local)
+    for _ in range(5):
+        local.deliver(report_unmanaged_on_n1(cluster, survivor, lost=(dead,)), after_seconds=9)
+    status = local.query("status", cluster)
+    assert [node["node"] for node in status["nodes"] if node["addresses"]] == ["n2"]
+    assert (status["state"] == "down") is is_down
 
 
 def test_ip_of_a_clone_fails_over_in_maintenance_mode(

@@ -63,6 +63,7 @@ class ServiceStatus:
             While Pacemaker is not running, a node still reports this field if it was last true.
         is_unmanaged: An operator has told Pacemaker to leave the followed resource alone, so the
             other fields can be out of date. A report omits this field unless it is true.
+            Like `is_disabled`, it keeps its last value while Pacemaker is not running.
     """
 
     instances: tuple[ServiceInstance, ...] = ()

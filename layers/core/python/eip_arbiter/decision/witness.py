@@ -42,7 +42,7 @@ def find_testimony(state: ClusterState, node: Node, resource: str, now_ms: int) 
     if not _is_identified_by_name(state, node):
         return None
     dissenters: list[Node] = []
-    for observed_at_ms, peer in _list_observers(state, resource, now_ms):
+    for observed_at_ms, peer in list_observers(state, resource, now_ms):
         if peer is node:
             continue
         is_active = node.name in liveness.get_active_nodes(peer, resource)
@@ -60,7 +60,7 @@ def find_testimony(state: ClusterState, node: Node, resource: str, now_ms: int) 
     return None
 
 
-def _list_observers(state: ClusterState, resource: str, now_ms: int) -> list[tuple[int, Node]]:
+def list_observers(state: ClusterState, resource: str, now_ms: int) -> list[tuple[int, Node]]:
     """Return the possible witnesses with the times of their observations, newest first."""
     observers = [
         (node.report.observed_at_ms, node)

@@ -148,7 +148,8 @@ class AddressHealth:
             return sanitize(f"failed: {failed}")
         if self.is_stopped_on_purpose:
             observed = Observation(DISABLED, self.disabled_resource or "")
-        if observed.state == DISABLED or reported.state in ("started", "starting", "failed"):
+        is_deliberate = observed.state in (DISABLED, UNMANAGED)
+        if is_deliberate or reported.state in ("started", "starting", "failed"):
             return f"{observed.state}: {observed.resource or context.address.resource}"
         if readiness.not_ready_reason(context, node, self.findings):
             return "standby mode" if node.report.pacemaker_state == "standby" else "not ready"

@@ -18,7 +18,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from eip_contract.report import ResourceState
-from eip_contract.service import INTERRUPTED_STATES, NEW, UNKNOWN
+from eip_contract.service import INTERRUPTED_STATES, NEW, UNKNOWN, UNMANAGED
 
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
@@ -88,6 +88,8 @@ def _has_ip_without_grant(context: RuleContext, node: Node) -> bool:
 def observe_service(context: RuleContext, node: Node) -> Observation:
     """Return the state of the IP's service on a node, from its own report or else from a peer's."""
     report, name = node.report, context.address.resource
+    if context.is_placed_by_operator and context.has_ip(node) and not context.is_claiming(node):
+        return Observation(UNMANAGED, name)  # Pacemaker does not know of a manual start.
     own, unknown_since_ms = Observation(), report.sent_at_ms if report else 0
     if report and not unreachable_reason(context, node):
         reported = get_reported_resource(context, node)
