@@ -31,7 +31,7 @@ See [ranking.py](../../layers/core/python/eip_arbiter/decision/ranking.py) for t
 
 ## Reasons
 
-Each example is a [test scenario](../../tests/unit/rules) with the nodes n1 and n2, followed by the
+Each example is a test scenario in `tests/unit/rules` with the nodes n1 and n2, followed by the
 arbiter's message. A node *claims* an IP by reporting that it starts or runs the followed resource.
 
 {reasons}
