@@ -206,7 +206,9 @@ def _insert_row(psql: subprocess.Popen[bytes], number: int) -> str:
     statement = f"INSERT INTO numbers VALUES ({number}) RETURNING current_setting('cluster_name');"
     if psql.stdin and psql.stdout:
         psql.stdin.write(f"{statement}\n".encode())
-        readable, _, _ = select.select([psql.stdout], [], [], RESPONSE_TIMEOUT_SECONDS)
+        poller = select.poll()  # Unlike `select`, this accepts descriptors above 1023.
+        poller.register(psql.stdout, select.POLLIN)
+        readable = poller.poll(1000 * RESPONSE_TIMEOUT_SECONDS)
         if readable and (line := psql.stdout.readline()):
             return line.decode().strip()
     raise ConnectionError(f"row {number} was not acknowledged")
