@@ -81,3 +81,13 @@ def test_move_whose_response_was_lost_has_one_grant_and_one_event(web: Web, seco
         ("update", "move-delayed", "n2"),
     ]
     assert list_events(web) == [("resource-stopped", "n1", "n2")]
+
+
+@both_kinds
+def test_fallback_move_that_first_arrives_in_a_delayed_report_is_recorded_once(web: Web) -> None:
+    """EventBridge delivers its backlog after an outage, and such an old claim does not count."""
+    web.use_fallback("n2", 80)
+    web.deliver(web.report("n2", "started", alone=True), delay_ms=35_000)
+    web.deliver(web.report("n2", "started", alone=True), after_seconds=2)
+    assert list_entries(web) == [("grant", "fallback", "n2")]
+    assert list_events(web) == [("fallback", "n1", "n2")]
