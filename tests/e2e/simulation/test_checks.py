@@ -335,7 +335,7 @@ FALLBACK_DEFECTS: dict[str, Defect] = {
     "the arbiter treats a node's move as drift": (
         {
             f"{STEPS}.choose_successor": returning(None),
-            f"{STEPS}._find_possible_mover": returning(None),
+            f"{STEPS}._find_awaited_node": returning(None),
         },
         SPLIT_BRAIN,
         {Check.ARBITER_ADOPTS_MOVE},

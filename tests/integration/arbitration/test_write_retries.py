@@ -79,6 +79,25 @@ class TestOneLostResponse:
         assert (cluster.address.phase, cluster.world.holder()) == (Phase.SETTLED, "n2")
         assert cluster.snapshot.outbox == ()
 
+    def test_grant_is_applied_although_another_report_arrives_before_the_retry(
+        self, cluster: Cluster, local: LocalArbiter, drop_responses: Callable[..., None]
+    ) -> None:
+        local.settle_on_n1(cluster)
+        claim = local.time_out_n1(cluster)
+
+        def deliver_next_claim(caught_exception: Exception | None, **_: Any) -> None:
+            if caught_exception:
+                local.deliver(cluster.claims("n2"))
+
+        event = "needs-retry.dynamodb.UpdateItem"
+        local.dynamodb.meta.events.register(event, deliver_next_claim)
+        drop_responses(first_call=2)
+        try:
+            local.deliver(claim)
+        finally:
+            local.dynamodb.meta.events.unregister(event, deliver_next_claim)
+        assert (cluster.address.phase, cluster.world.holder()) == (Phase.SETTLED, "n2")
+
     def test_release_is_applied_once(
         self, cluster: Cluster, local: LocalArbiter, drop_responses: Callable[..., None]
     ) -> None:
@@ -157,8 +176,10 @@ class TestHistoryWriteFails:
         assert "History write failed; will retry" in str(local.telemetry)
         aws.faults.clear()
         local.clear_records()
+        local.deliver(cluster.runs("n2"), after_seconds=9.5)
+        assert local.calls.made == ["UpdateItem"], "the first invocation may still be running"
         local.deliver(cluster.runs("n2"), after_seconds=1)
-        assert local.calls.made == ["UpdateItem", "PutItem", "UpdateItem"]
+        assert local.calls.made[1:] == ["UpdateItem", "PutItem", "UpdateItem"]
         assert cluster.granted_terms() == [1, 2]
         assert cluster.history("grant")[-1]["rule"]["S"] == "active-node-silent"
         local.clear_records()

@@ -3,7 +3,7 @@
   extends: drift-during-a-challenge
   changes: {nodes.n2.public_ips: [203.0.113.10], ec2_shows: n2}
   expect: {rule: already-moved, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip): EC2 shows it there, and not on n1"
+  message: "n2 gets 203.0.113.10 (eip): EC2 shows it there, and not on n1; its instance metadata already shows the IP"
 
 - name: both-nodes-show-the-ip
   description: EC2 shows the IP on n1, so the claimant's metadata is wrong.
@@ -17,7 +17,7 @@
   extends: claimant-already-has-the-ip
   changes: {nodes.n1.public_ips: unknown}
   expect: {rule: already-moved, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip): EC2 shows it there, and not on n1"
+  message: "n2 gets 203.0.113.10 (eip): EC2 shows it there, and not on n1; its instance metadata already shows the IP"
 
 - name: metadata-of-both-nodes-lags
   description: The IP has just moved from n2 to n1, and the metadata of both nodes is out of date.

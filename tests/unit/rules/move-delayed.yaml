@@ -118,7 +118,7 @@
   extends: arbiter-returns-to-a-move-to-a-dead-node
   changes: {nodes.n1.challenging_for: 3 s}
   expect: {rule: active-node-silent, kind: grant, to: n1, call: move}
-  message: "n1 gets 203.0.113.10 (eip): n2 stopped reporting"
+  message: "n1 gets 203.0.113.10 (eip): n2 stopped reporting; its instance metadata already shows the IP"
 
 - name: reconciler-runs-before-any-report-arrives
   description: Nothing is known about either node, so the IP stays where it is.
