@@ -1,5 +1,5 @@
 """The function's handler. Keep all code in the layers, which CloudFormation updates together."""
 
-from eip_arbiter.functions.api import lambda_handler
+from eip_arbiter.entry_points.api import lambda_handler
 
 __all__ = ["lambda_handler"]

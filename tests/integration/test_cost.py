@@ -14,11 +14,11 @@ from eip_agent.aws import http
 from eip_agent.snapshot import Task
 from eip_arbiter.arbitration.history import build_entry
 from eip_arbiter.aws.dynamodb import encode_item
-from eip_arbiter.aws.records import to_map
-from eip_arbiter.aws.state_item import encode_state_for_nodes
-from eip_arbiter.decision.models import ClusterState, Membership
-from eip_contract.report import MAX_NODES, MAX_RESOURCES, NodeReport, ResourceState
-from eip_contract.service import MAX_SERVICE_ENTRIES, ServiceInstance, ServiceStatus
+from eip_arbiter.aws.state_updates import encode_state_for_nodes
+from eip_contract.records import to_map
+from eip_contract.report import MAX_NODES, MAX_RESOURCES, NodeReport, ResourceReport, ResourceState
+from eip_contract.service import MAX_SERVICE_ENTRIES, ServiceInstance, ServiceReport, ServiceState
+from eip_contract.state import ClusterState, Membership
 
 from tests import ROOT
 from tests.support import builders
@@ -133,8 +133,8 @@ def test_item_bytes_follows_dynamodb_size_rules() -> None:
 def build_heartbeat(cluster: Cluster, node: str) -> NodeReport:
     """Build a report of an agent that has run for weeks, in a cluster with full EC2 host names."""
     is_active = node == "n1"
-    service = ServiceStatus(
-        instances=(ServiceInstance(HOST_NAMES[0]),),
+    service = ServiceReport(
+        instances=(ServiceInstance(HOST_NAMES[0], ServiceState.RUNNING),),
         active_on=HOST_NAMES[:1],
         resources=("eip", "nginx") if is_active else (),
     )
@@ -148,8 +148,7 @@ def build_heartbeat(cluster: Cluster, node: str) -> NodeReport:
         peers=(cluster.instance("n2" if is_active else "n1"),),
         has_fallback=True,
     )
-    pacemaker = replace(report.pacemaker, members=HOST_NAMES[:2], age_ms=4_321)
-    return replace(report, pacemaker=pacemaker)
+    return replace(report, members=HOST_NAMES[:2], age_ms=4_321)
 
 
 def read_cost_row(service: str) -> list[float]:
@@ -204,13 +203,15 @@ def build_largest_cluster() -> ClusterState:
     names = [f"database-{number}" for number in range(MAX_RESOURCES)]
     resources = {}
     for name in names:
-        replicas = (ServiceInstance(host, "unpromoted", name) for host in HOST_NAMES[1:])
-        service = ServiceStatus(
-            instances=(ServiceInstance(HOST_NAMES[0]), *replicas),
+        replicas = (ServiceInstance(host, ServiceState.UNPROMOTED, name) for host in HOST_NAMES[1:])
+        service = ServiceReport(
+            instances=(ServiceInstance(HOST_NAMES[0], ServiceState.RUNNING), *replicas),
             active_on=HOST_NAMES[:1],
             resources=tuple(f"{name}-part-{part}" for part in range(MAX_SERVICE_ENTRIES)),
         )
-        resources[name] = ResourceState("stopped", 3_456_789_123, service=service, could_run=True)
+        resources[name] = ResourceReport(
+            ResourceState.STOPPED, 3_456_789_123, service=service, could_run=True
+        )
     nodes = [
         builders.standing_by(number, node_name=host, members=HOST_NAMES, resources=resources)
         for number, host in enumerate(HOST_NAMES, 1)

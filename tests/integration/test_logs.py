@@ -8,14 +8,14 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_contract.report import ResourceState
+from eip_contract.report import ResourceReport, ResourceState
 
 from tests import ROOT
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import lines
 from tools.lab.emulator.cloud import AwsEmulator
 
-STOPPED = ResourceState("stopped", 0)
+STOPPED = ResourceReport(ResourceState.STOPPED, 0)
 RFC_3339 = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)")
 _CONDITION = re.compile(
     r"ispresent\((?P<present>\w+)\)|(?P<one>[\w.]+) = (?P<value>'\w+'|\"\w+\")"

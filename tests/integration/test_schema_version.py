@@ -10,14 +10,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from eip_agent.arbiter import _parse_status
+from eip_agent.arbiter_client import _parse_state
 from eip_agent.aws.http import AwsError
 from eip_arbiter.api.handler import ACTIONS
 from eip_arbiter.api.requests import RefusedError
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.dashboard.pages import Dashboard
 from eip_contract.report import SCHEMA_VERSION, SchemaVersionError
-from eip_contract.state import to_attribute
+from eip_contract.state_item import to_attribute
 
 from tests.integration.arbitration.test_function_url import call_url
 from tests.integration.arbitration.test_instance_states import change_instance_state
@@ -167,4 +167,4 @@ def test_reconciler_skips_an_item_with_another_version_and_checks_the_other_clus
 @pytest.mark.parametrize("attribute", [{"N": "4.5"}, {"SS": ["4"]}, {"NULL": True}, {"L": []}])
 def test_agent_names_the_required_version_for_any_attribute_type(attribute: Any) -> None:
     with pytest.raises(AwsError, match=f"but version {SCHEMA_VERSION} is required"):
-        _parse_status({"Item": {"schema_version": attribute}})
+        _parse_state("web", {"Item": {"schema_version": attribute}})

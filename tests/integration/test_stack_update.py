@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from eip_arbiter.config import EC2_READ_SECONDS
-from eip_arbiter.decision.models import Phase
+from eip_contract.address import Phase
 
 from tests import ROOT
 from tests.support.cluster_driver import Cluster
@@ -65,7 +65,7 @@ def test_update_during_ec2_call_loses_no_report_or_history_entry(
     )
     first = cluster.put(cluster.claims("n2", lost=()))
     eventually(lambda: delay.hits == 1, "the EC2 call is delayed")
-    assert (cluster.address.phase, cluster.holder) == (Phase.MOVING, "n2")
+    assert (cluster.address.decision.phase, cluster.holder) == (Phase.MOVING, "n2")
     before = cluster.table().keys()
     update(NEW_SETTING)
     meanwhile = [cluster.put(cluster.claims("n2", lost=())) for _ in range(3)]
@@ -82,12 +82,12 @@ def test_update_during_ec2_call_loses_no_report_or_history_entry(
     # then retries the move.
     eventually(
         lambda: (
-            cluster.address.phase is Phase.SETTLED
+            cluster.address.decision.phase is Phase.SETTLED
             or (cluster.send(cluster.claims("n2", lost=())).error is not None)
         ),
         "the move is completed",
     )
-    assert cluster.address.term == 2
+    assert cluster.address.decision.term == 2
     assert cluster.world.holder() == "n2"
     assert [m.to_instance for m in cluster.moves(since) if m.from_instance != m.to_instance] == [
         cluster.instance("n2")
@@ -108,14 +108,14 @@ def test_move_started_by_old_version_is_resumed_by_new_version(
     local.deliver(claim)
     assert refused.hits >= 1
     refused.clear()
-    assert (cluster.address.phase, cluster.holder) == (Phase.MOVING, "n2")
+    assert (cluster.address.decision.phase, cluster.holder) == (Phase.MOVING, "n2")
     update(NEW_SETTING)
     newer = LocalArbiter(aws)
     assert newer.settings.routes_role == ROLE
     newer.now_ms = local.now_ms
     newer.deliver(cluster.claims("n2"), after_seconds=local.arbiter.policy.move_timeout_ms / 1000)
     assert newer.telemetry.get_labels("decided")[0] == "move-delayed"
-    assert (cluster.address.phase, cluster.address.term) == (Phase.SETTLED, 2)
+    assert (cluster.address.decision.phase, cluster.address.decision.term) == (Phase.SETTLED, 2)
     assert cluster.world.holder() == "n2"
     assert [m.operation for m in cluster.moves(since)] == ["AssociateAddress"]
     assert cluster.granted_terms() == [1, 2]

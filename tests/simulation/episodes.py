@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from eip_arbiter.decision.models import Phase
+from eip_contract.address import Phase
 
 from tests.simulation.checks import Check, Violation
 from tests.simulation.faults import (
@@ -302,7 +302,10 @@ def _find_service_problem(world: World) -> str:
         return f"the service also runs on {others}"
     for resource in world.plan.ips:
         address = state.addresses.get(resource)
-        if not address or (address.holder, address.phase) != (serving.instance_id, Phase.SETTLED):
+        if not address or (address.decision.holder, address.decision.phase) != (
+            serving.instance_id,
+            Phase.SETTLED,
+        ):
             return f"{resource} is not settled on {serving.name}"
     return ""
 
@@ -327,7 +330,7 @@ def _find_unsteadiness(world: World) -> str:
 
 
 def _find_agent_unsteadiness(node: Node) -> str:
-    snapshot = node.agent.store.snapshot if node.agent else None
+    snapshot = node.agent.shared.snapshot if node.agent else None
     if snapshot and snapshot.saved.moves:
         return f"{node.name} still reports a move by its fallback"
     outgoing = snapshot.outgoing if snapshot else None

@@ -230,7 +230,7 @@ def delayed_reports(_world: World, node: Node, amount: float) -> Iterator[None]:
 @_kind()
 def forged_reports(world: World, node: Node, _amount: float) -> Iterator[None]:
     """Send reports for another cluster, from another cluster, and with the highest counters."""
-    if node.agent and (outgoing := node.agent.store.snapshot.outgoing):
+    if node.agent and (outgoing := node.agent.shared.snapshot.outgoing):
         report = replace(outgoing.report, seq=outgoing.report.seq + 1)
         cluster_id, instance_id = world.create_neighbor()
         for forged in (

@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from eip_agent.cluster import BeginMove, Change, ClearObstacles
 from eip_arbiter.arbitration.notifications import PROBLEM_OPENED, PROBLEM_RESOLVED, Notification
-from eip_arbiter.decision.models import Address, ClusterState, Phase
+from eip_contract.address import Address, AddressId, Phase
 from eip_contract.report import NodeReport
-from eip_contract.state import AddressId
+from eip_contract.state import ClusterState
 
 from tests.simulation.checks import Check
 from tests.simulation.fallback_safety import NEVER, FallbackObserver
@@ -125,7 +125,7 @@ class SafetyObserver:
             addresses = world.state.addresses.values() if world.state else ()
             if any(rivals):
                 world.verdicts.evaluated.add(self._choose_holder_check())
-            if any(address.holder != serving.instance_id for address in addresses):
+            if any(address.decision.holder != serving.instance_id for address in addresses):
                 world.verdicts.evaluated.add(Check.CALL_SPARES_SERVING_NODE)
         if now % STATUS_INTERVAL_SECONDS < seconds:
             self._check_status()
@@ -220,26 +220,37 @@ class SafetyObserver:
 
     def on_commit(self, table: ObservedStore, before: ClusterState, after: ClusterState) -> None:
         for address in after.addresses.values():
-            if address.holder:
-                interface_id = self._world.region.ec2.instances[address.holder].node.interface_id
-                self._granted.add((address.id, address.term, interface_id))
+            if address.decision.holder:
+                interface_id = self._world.region.ec2.instances[
+                    address.decision.holder
+                ].node.interface_id
+                self._granted.add((address.id, address.decision.term, interface_id))
         if table is not self._world.region.store:
             return
-        self.stored_requests.update(a.request.id for a in after.addresses.values() if a.request)
+        self.stored_requests.update(
+            a.decision.request.id for a in after.addresses.values() if a.decision.request
+        )
         for instance_id in before.membership.members:
             if instance_id in before.nodes and instance_id not in after.nodes:
                 self._check_removal(instance_id)
         for resource in sorted(before.addresses.keys() & after.addresses.keys()):
             old, new = before.addresses[resource], after.addresses[resource]
-            is_same_grant = new.term == old.term and new.holder in (old.holder, None)
-            details = f"{resource} went from term {old.term} to {new.term}"
-            self._require(Check.TERMS_INCREASE, is_same_grant or new.term > old.term, details)
-            if new.term > old.term and new.holder:
-                self.grants[new.rule] += 1
+            is_same_grant = new.decision.term == old.decision.term and new.decision.holder in (
+                old.decision.holder,
+                None,
+            )
+            details = f"{resource} went from term {old.decision.term} to {new.decision.term}"
+            self._require(
+                Check.TERMS_INCREASE,
+                is_same_grant or new.decision.term > old.decision.term,
+                details,
+            )
+            if new.decision.term > old.decision.term and new.decision.holder:
+                self.grants[new.decision.rule] += 1
                 self._check_evidence(new)
-                self._count_move(resource, new.holder)
+                self._count_move(resource, new.decision.holder)
                 self.fallback.on_grant(new)
-                if old.holder not in (None, new.holder):
+                if old.decision.holder not in (None, new.decision.holder):
                     self._check_takeover(before, old, new)
 
     def _count_move(self, resource: str, instance_id: str) -> None:
@@ -282,22 +293,22 @@ class SafetyObserver:
 
     def _check_evidence(self, new: Address) -> None:
         world, resource = self._world, new.resource
-        grant = f"{new.rule} granted {resource} to {new.holder}"
-        own = self._stored.get(new.holder or "")
-        if new.holder in world.clone_ids:
+        grant = f"{new.decision.rule} granted {resource} to {new.decision.holder}"
+        own = self._stored.get(new.decision.holder or "")
+        if new.decision.holder in world.clone_ids:
             self._require(Check.GRANT_GOES_TO_MEMBER, False, grant)
-        is_adoption = new.phase is Phase.SETTLED and self.fallback.has_taken(new)
+        is_adoption = new.decision.phase is Phase.SETTLED and self.fallback.has_taken(new)
         if is_adoption or (own and own.is_claim(resource) and self._is_fresh(own)):
             world.verdicts.evaluated.add(Check.GRANT_HAS_CLAIM)
             return
         witnesses = [
             stored
             for instance_id, stored in self._stored.items()
-            if own and instance_id != new.holder and instance_id not in world.clone_ids
+            if own and instance_id != new.decision.holder and instance_id not in world.clone_ids
             if stored.shows_on(resource, own.report.node_name) and self._is_fresh(stored)
         ]
         self._require(Check.GRANT_HAS_CLAIM, witnesses, f"{grant} without a claim or a witness")
-        own = self._find_read_report(new.holder)
+        own = self._find_read_report(new.decision.holder)
         if own and witnesses and own.report.resources[resource].state in ("stopped", "failed"):
             lead = max(each.sent_at for each in witnesses) - own.sent_at
             details = f"{grant}, which reported a stop {-lead:.1f} s after the witness's report"
@@ -305,10 +316,13 @@ class SafetyObserver:
 
     def _check_takeover(self, before: ClusterState, old: Address, new: Address) -> None:
         """Check a grant that takes an IP from one node and gives it to another."""
-        holder, stored = self._world.find_node(old.holder), self._find_read_report(old.holder)
+        holder, stored = (
+            self._world.find_node(old.decision.holder),
+            self._find_read_report(old.decision.holder),
+        )
         if not holder or not stored or self._may_overrule(before, stored, old, new):
             return
-        takeover = f"{new.rule} took {new.resource} from {holder.name}"
+        takeover = f"{new.decision.rule} took {new.resource} from {holder.name}"
         was_stopped = self._loop.now - self._stopped_at[holder] < STOP_EVENT_SECONDS
         if stored.is_claim(old.resource) and not was_stopped:
             silence = self._loop.now - stored.stored_at + self._clock_error
@@ -325,23 +339,29 @@ class SafetyObserver:
         self, before: ClusterState, holder: StoredReport, old: Address, new: Address
     ) -> bool:
         """Return True if the new holder wins even against a holder that claims the IP."""
-        target, stored = self._world.find_node(new.holder), self._find_read_report(new.holder)
+        target, stored = (
+            self._world.find_node(new.decision.holder),
+            self._find_read_report(new.decision.holder),
+        )
         addresses = before.addresses.values()
-        if any(each.request and each.request.target == new.holder for each in addresses):
+        if any(
+            each.decision.request and each.decision.request.target == new.decision.holder
+            for each in addresses
+        ):
             return True
         if target is None or stored is None:
             return False
-        has_sole_quorum = stored.report.pacemaker.quorate and not holder.report.pacemaker.quorate
-        has_fenced = stored.report.fencing.get(holder.report.node_name) == "down"
-        has_rest_of_group = any(each.holder == new.holder for each in addresses)
+        has_sole_quorum = stored.report.quorate and not holder.report.quorate
+        has_fenced = stored.report.fencing.get(holder.report.node_name) == "clean"
+        has_rest_of_group = any(each.decision.holder == new.decision.holder for each in addresses)
         location = self._world.region.ec2.locate(old.id)
-        is_in_place = location is not None and location.interface_id == target.interface_id
+        is_in_place = location is not None and location.location.interface_id == target.interface_id
         has_ip = is_in_place or old.ip in (stored.report.public_ips or ())
         is_holder_fenced = has_fenced and target.name in holder.report.fencing
         old_service = holder.report.resources[old.resource].service
         new_service = stored.report.resources[old.resource].service
         # Only a holder with quorum gets time to restart its service.
-        restart_ms = Limit.SERVICE_RESTART.seconds * 1000 if holder.report.pacemaker.quorate else 0
+        restart_ms = Limit.SERVICE_RESTART.seconds * 1000 if holder.report.quorate else 0
         serves_alone = (
             old_service is not None
             and old_service.interrupted_for_ms >= restart_ms
@@ -356,19 +376,19 @@ class SafetyObserver:
     def has_had_ip(self, address: Address) -> bool:
         """Return True if an IP is on its holder, or was there recently enough to be seen there."""
         world = self._world
-        interface_id = world.region.ec2.instances[address.holder or ""].node.interface_id
+        interface_id = world.region.ec2.instances[address.decision.holder or ""].node.interface_id
         location = world.region.ec2.locate(address.id)
         left_at = self._visited_at.get((address.id, interface_id), NEVER)
         # EC2 can describe an old location, and an invocation can stall before it confirms.
         was_there = (
             self._loop.now - left_at < MAX_DESCRIBE_LAG_SECONDS + Limit.MOVE_DEADLINE.seconds
         )
-        is_there = location is not None and location.interface_id == interface_id
+        is_there = location is not None and location.location.interface_id == interface_id
         return is_there or was_there
 
     def on_move_confirmed(self, address: Address) -> None:
         if not self.was_recent(Scope.UNRELIABLE):
-            details = f"{address.resource} has not reached {address.holder}"
+            details = f"{address.resource} has not reached {address.decision.holder}"
             self._require(Check.CONFIRMED_MOVE_HAPPENED, self.has_had_ip(address), details)
 
     # EC2.
@@ -391,9 +411,9 @@ class SafetyObserver:
     def on_association_changed(self, change: AssociationChange) -> None:
         world, now = self._world, self._loop.now
         for association in filter(None, (change.before, change.after)):
-            self._visited_at[change.address_id, association.interface_id] = now
-        source = world.find_node(change.before.interface_id) if change.before else None
-        target = world.find_node(change.after.interface_id) if change.after else None
+            self._visited_at[change.address_id, association.location.interface_id] = now
+        source = world.find_node(change.before.location.interface_id) if change.before else None
+        target = world.find_node(change.after.location.interface_id) if change.after else None
         self.fallback.on_association_changed(change, source, target)
         if change.term == MANUAL_CHANGE_TERM:
             return
@@ -401,7 +421,7 @@ class SafetyObserver:
             _, address = world.region.ec2.addresses[change.address_id]
             self._count_move(address.resource, target.instance_id)
         elif change.term != FALLBACK_TERM and change.after:
-            grant = (change.address_id, change.term, change.after.interface_id)
+            grant = (change.address_id, change.term, change.after.location.interface_id)
             self._require(Check.CALL_HAS_GRANT, grant in self._granted, f"no grant for {grant}")
         # A caller cannot withdraw a call that EC2 applies long after the client's timeout.
         is_punctual = now - change.requested_at <= Limit.EC2_CALL.seconds

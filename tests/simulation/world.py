@@ -17,9 +17,10 @@ from unittest import mock
 
 from eip_agent.config import Settings
 from eip_agent.log import ERROR
-from eip_arbiter.decision import models
-from eip_arbiter.decision.models import Address, ClusterState
-from eip_contract.state import ElasticIp, OverlayIp
+from eip_arbiter.ports import TaggedAddress
+from eip_contract.address import ElasticIp, OverlayIp
+from eip_contract.state import ClusterState
+from eip_contract.state import Node as StoredNode
 
 from tests.simulation.checks import Check, Verdicts
 from tests.simulation.faults import Scope
@@ -74,7 +75,7 @@ class World:
         self.nodes = self._create_cluster(plan.options)
         self.pacemaker = self.nodes[0].pacemaker
         self.route_tables = tuple(f"rtb-{number:017x}" for number in range(plan.route_tables))
-        self.addresses: list[Address] = []
+        self.addresses: list[TaggedAddress] = []
         for node in self.nodes:
             self.launch(node)
         for resource, kind in plan.ips.items():
@@ -115,10 +116,10 @@ class World:
         """Return the node with an instance ID or an interface ID. Clones are not included."""
         return next((n for n in self.nodes if id_ in (n.instance_id, n.interface_id)), None)
 
-    def locate(self, address: Address) -> Node | None:
+    def locate(self, address: TaggedAddress) -> Node | None:
         """Return the node to which EC2 sends an IP's traffic."""
         association = self.region.ec2.locate(address.id)
-        return self.find_node(association.interface_id) if association else None
+        return self.find_node(association.location.interface_id) if association else None
 
     def find_serving_node(self) -> Node | None:
         """Return the node that runs the service and has all IPs. Clients are down without one."""
@@ -135,7 +136,7 @@ class World:
         if node not in self.nodes:
             self.clone_ids.add(node.instance_id)
         private_ips = (f"10.0.0.{number}", f"10.0.1.{number}")
-        facts = models.Node(
+        facts = StoredNode(
             node.instance_id, node.interface_id, private_ips, source_dest_check_off=True
         )
         self.region.ec2.instances[node.instance_id] = Instance(CLUSTER_ID, facts)
@@ -163,10 +164,10 @@ class World:
     def create_neighbor(self) -> tuple[str, str]:
         """Tag an instance and an IP for another cluster, and return its ID and the instance's."""
         ec2, cluster_id, instance_id = self.region.ec2, "neighbor", "i-ffffffff"
-        facts = models.Node(instance_id, "eni-ffffffff", ("10.9.0.1",))
+        facts = StoredNode(instance_id, "eni-ffffffff", ("10.9.0.1",))
         ec2.instances[instance_id] = Instance(cluster_id, facts)
         elastic_ip = ElasticIp("eipalloc-ffffffff", 0)
-        address = Address(self.addresses[0].resource, elastic_ip, "198.51.100.1")
+        address = TaggedAddress(self.addresses[0].resource, elastic_ip, "198.51.100.1")
         ec2.addresses[address.id] = (cluster_id, address)
         return cluster_id, instance_id
 
@@ -207,7 +208,7 @@ class World:
         payload = self._complete({"action": "cancel", "request": request_id}, request_id)
         self.region.call_api(payload, lambda response: self.log(f"operator: cancel: {response}"))
 
-    def move_ip_manually(self, node: Node, address: Address | None = None) -> None:
+    def move_ip_manually(self, node: Node, address: TaggedAddress | None = None) -> None:
         """Move an IP in EC2, bypassing the arbiter."""
         address = address or self.rng.choice(self.addresses)
         region, now, lag = self.region, self.loop.now, self.region.draw_metadata_lag()
@@ -252,19 +253,19 @@ class World:
         if kind == "overlay":
             ip = f"10.99.0.{number + 1}"
             overlay_ip = OverlayIp(f"{ip}/32", self.route_tables, CLUSTER_ID)
-            address = Address(resource, overlay_ip, ip)
+            address = TaggedAddress(resource, overlay_ip, ip)
             interface_id = self.rng.choice(self.nodes).interface_id
             self.region.routes.add_address(
                 CLUSTER_ID, address, vpc_id="vpc-1", interface_id=interface_id
             )
         else:
             elastic_ip = ElasticIp(f"eipalloc-{number:017x}", number)
-            address = Address(resource, elastic_ip, f"203.0.113.{number + 1}")
+            address = TaggedAddress(resource, elastic_ip, f"203.0.113.{number + 1}")
             self.region.ec2.addresses[address.id] = (CLUSTER_ID, address)
         self.addresses.append(address)
 
     def _on_association_changed(self, change: AssociationChange) -> None:
-        node = change.after and self.find_node(change.after.interface_id)
+        node = change.after and self.find_node(change.after.location.interface_id)
         cause = "fallback" if change.term == FALLBACK_TERM else f"term {change.term}"
         self.log(f"EC2: {change.address_id} goes to {node and node.name} ({cause})")
         self.observer.on_association_changed(change)

@@ -74,5 +74,4 @@ class AlertedCluster(LocalReconciler):
 def with_lost_peer(report: NodeReport, seconds: float) -> NodeReport:
     """Return a report in which the one peer that is `lost` has been unreachable for that long."""
     (suspect,) = report.suspects
-
-    return replace(report, suspects=(replace(suspect, for_ms=int(seconds * 1000)),))
+    return replace(report, suspects={suspect: int(seconds * 1000)})

@@ -13,9 +13,10 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
 from eip_arbiter.aws.dynamodb import DynamoDbStore
-from eip_arbiter.decision.models import Address, ClusterState
+from eip_contract.address import Address
 from eip_contract.envelope import build_event_source
-from eip_contract.report import DETAIL_TYPE, NodeReport, RequestProgress
+from eip_contract.report import DETAIL_TYPE, NodeReport, RequestProgress, RequestState
+from eip_contract.state import ClusterState
 
 from tests.support.builders import node_report
 from tests.support.invocations import Invocations, Item
@@ -59,7 +60,7 @@ class Cluster:
         members = tuple(n for n in self.world.nodes if n not in changes.get("lost", ()))
         return replace(
             default,
-            pacemaker=changes.get("pacemaker", replace(default.pacemaker, members=members)),
+            members=changes.get("members", members),
             cluster_id=changes.get("cluster_id", self.id),
             instance_id=self.instance(node),
         )
@@ -71,7 +72,7 @@ class Cluster:
 
     def completes(self, node: str, request_id: str = "ops-1", **changes: Any) -> NodeReport:
         """Build the report with which the target of a failover request confirms the move."""
-        return self.runs(node, request=RequestProgress(request_id, "done"), **changes)
+        return self.runs(node, request=RequestProgress(request_id, RequestState.DONE), **changes)
 
     def stands_by(self, node: str, **changes: Any) -> NodeReport:
         """Build a steady-state report of a node on which the resource is stopped."""
@@ -144,7 +145,7 @@ class Cluster:
     @property
     def holder(self) -> str | None:
         """The name of the node that holds the address according to the stored state."""
-        holder_id = self.address.holder
+        holder_id = self.address.decision.holder
         return next((n.name for n in self.world.nodes.values() if n.instance_id == holder_id), None)
 
     @property

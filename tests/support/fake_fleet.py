@@ -7,10 +7,12 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from eip_arbiter.dashboard.pages import Dashboard
-from eip_arbiter.decision.models import FailoverRequest, HistoryEntry, HistoryFacts, Node
 from eip_arbiter.health.checker import ClusterRecord, HealthChecker
 from eip_arbiter.health.models import CheckResult
-from eip_contract.service import ServiceInstance, ServiceStatus
+from eip_contract.address import FailoverRequest
+from eip_contract.history import HistoryEntry, HistoryFacts
+from eip_contract.service import ServiceInstance, ServiceReport, ServiceState
+from eip_contract.state import Node
 
 from tests.support.builders import (
     N1,
@@ -183,7 +185,9 @@ def build_fleet_after_failover() -> FakeFleet:
             {}, "silence",
         ),
     )  # fmt: skip
-    service = ServiceStatus((ServiceInstance("n2"),), resources=("eip", "nginx"))
+    service = ServiceReport(
+        (ServiceInstance("n2", ServiceState.RUNNING),), resources=("eip", "nginx")
+    )
     active = active_node(2, for_ms=NOW - at_ms - 230, service=service)
     nodes = (standby_node(1, for_ms=29 * MINUTE_MS), active)
     at = {

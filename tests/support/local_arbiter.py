@@ -81,7 +81,7 @@ class HealthyClusterItems:
 
     @classmethod
     def from_cluster(cls, cluster: Cluster, now_ms: int) -> Self:
-        assert (cluster.address.term, cluster.world.holder()) == (1, "n1")
+        assert (cluster.address.decision.term, cluster.world.holder()) == (1, "n1")
         items = json.dumps([item for item in cluster.table().values() if cluster.owns(item)])
         return cls(items, _get_identifiers(cluster), dict(cluster.seqs), now_ms)
 

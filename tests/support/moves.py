@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Any
 
-from eip_arbiter.decision.models import Address
 from eip_arbiter.ports import Committed, Store
+from eip_contract.address import Address
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
@@ -27,10 +26,8 @@ def moved_once_to(cluster: Cluster, node: str, since: float) -> bool:
 def is_unchanged(cluster: Cluster, before: Address) -> bool:
     """Return True if `before` is the cluster's only address, apart from the record of a lookup."""
     (address,) = cluster.snapshot.addresses.values()
-    return before == replace(
-        address,
-        checked_at_ms=before.checked_at_ms,
-        is_location_verified=before.is_location_verified,
+    return before == address.with_observed(
+        checked_at_ms=before.observed.checked_at_ms, is_verified=before.observed.is_verified
     )
 
 

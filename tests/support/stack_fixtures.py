@@ -21,7 +21,7 @@ from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.aws.routes import Ec2ClientFactory
 from eip_arbiter.config import read_settings
 from eip_arbiter.dashboard.pages import Dashboard
-from eip_arbiter.decision.models import HOUR_MS
+from eip_arbiter.decision.policy import HOUR_MS
 from eip_arbiter.health.checker import HealthChecker
 from eip_arbiter.reconciler.dry_runs import get_day
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from eip_arbiter.decision.models import Policy
+from eip_arbiter.decision.policy import Policy
 
 
 def are_timeouts_consistent(policy: Policy, function_timeout_ms: int) -> bool:

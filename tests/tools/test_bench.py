@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from eip_arbiter.aws.state_item import encode_state_response
+from eip_arbiter.aws.state_updates import encode_state_response
 
 from tests import ROOT
 from tests.cluster.harness import MEASUREMENTS_PROPERTY

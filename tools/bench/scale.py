@@ -14,11 +14,12 @@ from botocore.parsers import create_parser
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.aws.dynamodb import DynamoDbStore
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
-from eip_arbiter.aws.state_item import encode_state_for_nodes
-from eip_arbiter.decision.models import Node
-from eip_arbiter.ports import Association, TaggedAddresses, TagScan
+from eip_arbiter.aws.state_updates import encode_state_for_nodes
+from eip_arbiter.ports import Association, TaggedAddress, TaggedAddresses, TagScan
 from eip_arbiter.reconciler.loop import Reconciler
-from eip_contract.state import ElasticIp, to_attribute
+from eip_contract.address import ElasticIp, Location
+from eip_contract.state import Node
+from eip_contract.state_item import to_attribute
 from moto import mock_aws
 
 from tests.support import builders
@@ -43,7 +44,7 @@ class FakeAws:
         holder = builders.holding(public_ips=(builders.PUBLIC_IP,))
         snapshot = builders.snapshot(holder, builders.standing_by(public_ips=()))
         # In the first term, the reconciler does not read the history to describe a move.
-        snapshot = snapshot.with_addresses(replace(snapshot.addresses["eip"], term=1))
+        snapshot = snapshot.with_addresses(snapshot.addresses["eip"].with_decision(term=1))
         (self._address,) = snapshot.addresses.values()
         self._nodes = tuple(snapshot.nodes.values())
         item = encode_state_for_nodes(snapshot) | {"challenge_since_ms": {}, "ec2_events": {}}
@@ -91,11 +92,12 @@ class FakeAws:
         addresses = {}
         for cluster in self.cluster_ids:
             allocation_id = self._make_ids_unique(builders.ALLOCATION_ID, cluster)
-            interface_id = self._make_ids_unique(str(self._address.interface_id), cluster)
-            address = replace(
-                self._address, floating_ip=ElasticIp(allocation_id, 0), interface_id=interface_id
-            )
-            association = Association(str(address.association_id), interface_id, "10.0.0.10")
+            (interface_id,) = self._address.observed.targets
+            location = Location(self._make_ids_unique(interface_id, cluster))
+            observed = replace(self._address.observed, location=location)
+            elastic_ip = ElasticIp(allocation_id, 0)
+            address = TaggedAddress(self._address.resource, elastic_ip, self._address.ip, observed)
+            association = Association(location, str(observed.association_id), "10.0.0.10")
             addresses[cluster] = TaggedAddresses((address,), {allocation_id: association})
         return TagScan(addresses)
 

@@ -1,8 +1,8 @@
-"""Regenerate the reference pages and the list of rules: `python -m tools.docs`."""
+"""Regenerate the reference pages and the report's schema: `python -m tools.docs`."""
 
-from tools.docs import api, cli, configuration, rules
+from tools.docs import api, cli, configuration, report_schema, rules
 
-REFERENCES = (cli, configuration, api, rules)
+REFERENCES = (cli, configuration, api, rules, report_schema)
 
 
 def main() -> None:

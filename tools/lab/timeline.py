@@ -168,10 +168,10 @@ class Timeline:
 
     def _on_report(self, report: dict[str, Any]) -> None:
         at, node = time.monotonic(), str(report["node_name"])
-        suspects = ", ".join(suspect["node_name"] for suspect in report["suspects"])
+        suspects = ", ".join(report.get("suspects", ()))
         if self._swap_value(f"suspects of {node}", suspects) != suspects and suspects:
             self.add(Event(at, "suspicion", node, f"{node} cannot reach {suspects}"))
-        claims = ", ".join(report["pending_claims"])
+        claims = ", ".join(report.get("pending_claims", ()))
         if self._swap_value(f"claims of {node}", claims) != claims and claims:
             self.add(Event(at, "claim", node, f"{node} claims {claims}"))
         states = {entry["state"] for entry in report["resources"].values()}

@@ -17,15 +17,10 @@ All knowledge is in one immutable `Snapshot`. Pure functions derive everything e
     fallback: Whether to move a floating IP without the arbiter.
     schedule: When each task is due.
 
-`tasks` connects these functions to the clients in `pacemaker`, `arbiter`, `aws` and `storage`, and
-`daemon` runs the tasks. Only the `pacemaker` package knows Pacemaker and Corosync.
+`tasks` connects these functions to the clients in `pacemaker`, `arbiter_client`, `aws` and
+`storage`, and `daemon` runs the tasks. Only the `pacemaker` package knows Pacemaker and Corosync.
 
-Terms:
-    followed resource: The resource whose node gets a floating IP.
-    service: The followed resource, and all resources that must run on the same node.
-    holder: The node to which the arbiter has granted a floating IP.
-    claim: A report that this node starts or runs the followed resource. A claim is *pending* while
-        the node is not the holder.
+Terms, in addition to those of `eip_contract`:
     move: The relocation of a service for a failover request, by means of a temporary ban.
 
 Names that end in `_at` are monotonic times in seconds.

@@ -113,10 +113,13 @@ def _add_doctor_command(commands: Subparsers) -> None:
 
 def _run_doctor(arguments: argparse.Namespace) -> int:
     from eip_agent import doctor
-    from eip_agent.pacemaker import checks
+    from eip_agent.pacemaker import doctor_checks
 
     return doctor.run(
-        arguments.config, checks.run_checks, as_json=arguments.json, verbose=arguments.verbose
+        arguments.config,
+        doctor_checks.run_checks,
+        as_json=arguments.json,
+        verbose=arguments.verbose,
     )
 
 

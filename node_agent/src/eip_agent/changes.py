@@ -9,6 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from eip_contract.report import RequestState
+
 from eip_agent.cluster import (
     BeginMove,
     Change,
@@ -52,13 +54,18 @@ def is_safe(snapshot: Snapshot, change: Change) -> bool:
 def _begin_move(snapshot: Snapshot) -> Iterator[Change]:
     """Yield the next step of a failover request to this node. No step is repeated (rule 1)."""
     request, progress = snapshot.request, snapshot.progress
-    if not request or not progress or (progress.id, progress.state) != (request.request_id, "seen"):
+    if (
+        not request
+        or not progress
+        or progress.id != request.id
+        or progress.state != RequestState.SEEN
+    ):
         return
-    if is_staying_here(snapshot, request.resource) or not snapshot.is_status_current:
+    if is_staying_here(snapshot, request.resource) or not snapshot.is_arbiter_state_current:
         return
     clear = ClearObstacles(progress.id, request.resource)
     begin = BeginMove(progress.id, request.resource)
-    if request.request_force and clear not in snapshot.applied_changes:
+    if request.force and clear not in snapshot.applied_changes:
         yield clear
     elif begin not in snapshot.applied_changes and not find_blocker(snapshot, request):
         yield begin
@@ -66,14 +73,15 @@ def _begin_move(snapshot: Snapshot) -> Iterator[Change]:
 
 def _end_moves(snapshot: Snapshot) -> Iterator[Change]:
     """Yield the removal of each ban whose move is over, whichever node created it (rule 2)."""
-    pending_ids = {address.request_id for address in snapshot.status.addresses.values()}
+    requests = (address.decision.request for address in snapshot.arbiter_state.addresses.values())
+    pending_ids = {request.id for request in requests if request}
     for move in snapshot.cluster.moves:
         seen_at = snapshot.get_since(Condition.MOVE, move.request_id)
         age = snapshot.now - seen_at
         # Reads from DynamoDB are eventually consistent, so a ban can appear before its request.
         has_request_ended = (
             move.request_id not in pending_ids
-            and snapshot.status_read_at >= seen_at + DELIVERY_SECONDS
+            and snapshot.state_read_at >= seen_at + DELIVERY_SECONDS
         )
         has_target_lost_aws = (
             move.target == snapshot.cluster.node_name
@@ -112,7 +120,7 @@ def _update_preferences(snapshot: Snapshot) -> Iterator[Change]:
 def _is_ip_known_here(snapshot: Snapshot, name: str) -> bool:
     """Return True if EC2 has just shown an IP here, or a responding arbiter has moved it here."""
     is_located = snapshot.now - snapshot.get_fallback(name).located_at < DELIVERY_SECONDS
-    return is_located or (snapshot.has_ip(name) and snapshot.is_status_current)
+    return is_located or (snapshot.has_ip(name) and snapshot.is_arbiter_state_current)
 
 
 def _publish_instance_id(snapshot: Snapshot) -> Iterator[Change]:

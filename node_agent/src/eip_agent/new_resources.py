@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from eip_contract.service import DISABLED, INTERRUPTED_STATES, NEW, RUNNING, ServiceInstance
+from eip_contract.service import INTERRUPTED_STATES, ServiceInstance, ServiceState
 
 from eip_agent.cluster import Cluster, Service
 
@@ -36,18 +36,20 @@ def _mark_service(previous: Service, service: Service) -> Service:
         for part in service.parts
         if part in added or part in previous.new_parts
         # A clone can start on one node long before it starts on another.
-        if {states[part] for states in service.part_states.values()} != {RUNNING}
+        if {states[part] for states in service.part_states.values()} != {ServiceState.RUNNING}
     )
     instances = dict(service.instances)
     for node, states in service.part_states.items():
         if _lacks_only(instances[node], states, new_parts):
-            instances[node] = instances[node]._replace(state=NEW)
+            instances[node] = replace(instances[node], state=ServiceState.NEW)
     return replace(service, new_parts=new_parts, instances=instances)
 
 
 def _lacks_only(
-    instance: ServiceInstance, states: Mapping[str, str], parts: frozenset[str]
+    instance: ServiceInstance, states: Mapping[str, ServiceState], parts: frozenset[str]
 ) -> bool:
     """Return True if an instance is interrupted, but all enabled parts except `parts` run."""
     others = (state for part, state in states.items() if part not in parts)
-    return instance.state in INTERRUPTED_STATES and all(s in (RUNNING, DISABLED) for s in others)
+    return instance.state in INTERRUPTED_STATES and all(
+        s in (ServiceState.RUNNING, ServiceState.DISABLED) for s in others
+    )

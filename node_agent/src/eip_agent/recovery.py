@@ -12,7 +12,7 @@ import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
-from eip_contract.service import CRASHING, INTERRUPTED_STATES, RESTARTED, RUNNING
+from eip_contract.service import INTERRUPTED_STATES, ServiceState
 
 from eip_agent.cluster import Cluster, Failure, Mode, Service
 
@@ -35,18 +35,18 @@ class Recovery:
     """
 
     failures: Mapping[str, Failure] = field(default_factory=dict)
-    state: str = RUNNING
+    state: ServiceState = ServiceState.RUNNING
     monitor_seconds: float = 0.0
     failed_on: frozenset[str] = frozenset()
     unaffected: frozenset[str] = frozenset()
     running_since: float = math.inf
     has_run: bool = False
 
-    def get_state(self, node: str) -> str:
+    def get_state(self, node: str) -> ServiceState:
         """Return the resource's state on a node that runs it. A move can end a crash loop."""
-        if self.state == RUNNING or node in self.unaffected:
-            return RUNNING
-        return self.state if node in self.failed_on else RESTARTED
+        if self.state == ServiceState.RUNNING or node in self.unaffected:
+            return ServiceState.RUNNING
+        return self.state if node in self.failed_on else ServiceState.RESTARTED
 
 
 Recoveries = Mapping[tuple[str, str], Recovery]
@@ -88,7 +88,11 @@ def update_recoveries(
                     since = max(failure.failed_at, failure.started_at) - clock_offset_seconds
                     recovery = replace(recovery, running_since=since)
                 # A failure on a node that does not serve must not end the serving node's recovery.
-                if last.has_run and last.state != RUNNING and node not in before.instances:
+                if (
+                    last.has_run
+                    and last.state != ServiceState.RUNNING
+                    and node not in before.instances
+                ):
                     recovery = replace(last, failures=recovery.failures)
                 updated[name, failure.resource] = recovery
     return {
@@ -100,10 +104,10 @@ def update_recoveries(
 def _begin(last: Recovery, node: str, failure: Failure, others: frozenset[str]) -> Recovery:
     """Return the recovery from a new failure. `others` are the nodes that it does not affect."""
     state = last.get_state(node)
-    is_loop = state == CRASHING or (state == RESTARTED and last.has_run)
+    is_loop = state == ServiceState.CRASHING or (state == ServiceState.RESTARTED and last.has_run)
     return Recovery(
         failures={**last.failures, node: failure},
-        state=CRASHING if is_loop else RESTARTED,
+        state=ServiceState.CRASHING if is_loop else ServiceState.RESTARTED,
         monitor_seconds=failure.monitor_seconds,
         failed_on=last.failed_on | {node} if is_loop else frozenset({node}),
         unaffected=others,
@@ -112,7 +116,7 @@ def _begin(last: Recovery, node: str, failure: Failure, others: frozenset[str]) 
 
 def _advance(recovery: Recovery, service: Service, polled_at: float) -> Recovery:
     if service.mode is Mode.DISABLED or not recovery.monitor_seconds:
-        return replace(recovery, state=RUNNING)
+        return replace(recovery, state=ServiceState.RUNNING)
     affected = [each for each in service.instances.values() if each.node not in recovery.unaffected]
     is_interrupted = not service.instances or any(e.state in INTERRUPTED_STATES for e in affected)
     # No monitor runs in maintenance mode.
@@ -120,7 +124,7 @@ def _advance(recovery: Recovery, service: Service, polled_at: float) -> Recovery
         return replace(recovery, running_since=math.inf)
     running_since = min(recovery.running_since, polled_at)
     if polled_at - running_since >= recovery.monitor_seconds + MONITOR_MARGIN_SECONDS:
-        return replace(recovery, state=RUNNING)
+        return replace(recovery, state=ServiceState.RUNNING)
     return replace(
         recovery, running_since=running_since, has_run=recovery.has_run or bool(affected)
     )

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import math
 
-from eip_contract.state import ElasticIp
+from eip_contract.address import ElasticIp
+from eip_contract.report import RequestState
 
 from eip_agent import fallback
 from eip_agent.changes import plan_changes
@@ -20,7 +21,14 @@ from eip_agent.report import (
     has_changed,
     is_node_state_uncertain,
 )
-from eip_agent.snapshot import NEVER, SETTLING_SECONDS, STATUS_SECONDS, Condition, Snapshot, Task
+from eip_agent.snapshot import (
+    NEVER,
+    SETTLING_SECONDS,
+    STATE_READ_SECONDS,
+    Condition,
+    Snapshot,
+    Task,
+)
 
 LINK_SECONDS = 0.25
 """The interval between queries of the links, each of which takes a few microseconds."""
@@ -79,7 +87,7 @@ def schedule_prediction(snapshot: Snapshot) -> float:
     if not cluster.is_joined:
         return math.inf
     is_outdated = prediction.revision != cluster.revision
-    if request and (snapshot.progress is None or snapshot.progress.state == "seen"):
+    if request and (snapshot.progress is None or snapshot.progress.state == RequestState.SEEN):
         if is_outdated or not is_prediction_current(snapshot, request):
             return prediction.asked_at + prediction.duration_seconds + _BUSY_POLL_SECONDS
     elif is_outdated and not cluster.is_in_transition:
@@ -90,16 +98,16 @@ def schedule_prediction(snapshot: Snapshot) -> float:
     return prediction.asked_at + _PREDICTION_SECONDS
 
 
-def schedule_status(snapshot: Snapshot) -> float:
+def schedule_state_read(snapshot: Snapshot) -> float:
     """Return when the arbiter's state must be read. The function URL also returns that state."""
-    read_at = max(snapshot.started_at[Task.DYNAMODB], snapshot.status_read_at)
+    read_at = max(snapshot.started_at[Task.DYNAMODB], snapshot.state_read_at)
     if snapshot.is_moving or snapshot.pending_claims:
         return read_at + FAST_SECONDS
     # Check soon whether the last report has arrived.
     sent_at = snapshot.get_since(Condition.UNCONFIRMED, snapshot.confirmed)
     if snapshot.silence_seconds >= RECENT_SECONDS:
         sent_at = math.inf
-    return min(read_at + STATUS_SECONDS, max(read_at, sent_at) + FAST_SECONDS)
+    return min(read_at + STATE_READ_SECONDS, max(read_at, sent_at) + FAST_SECONDS)
 
 
 def schedule_metadata(snapshot: Snapshot) -> float:

@@ -14,7 +14,8 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
-from eip_contract.state import SETTLED
+from eip_contract.report import NodeState
+from eip_contract.service import ServiceState
 from eip_contract.validation import PARSE_ERRORS
 
 from eip_agent import __version__, fallback
@@ -28,7 +29,16 @@ _FILE_NAME = "status.json"
 
 
 class StatusError(Exception):
-    """The daemon is not running, or its status cannot be read. The message ends with a command."""
+    """The daemon is not running, or its status cannot be read.
+
+    Attributes:
+        fact: What is wrong, as a sentence without its period.
+        command: The command that the operator should run next.
+    """
+
+    def __init__(self, fact: str, command: str) -> None:
+        super().__init__(f"{fact}. Run: {command}")
+        self.fact, self.command = fact, command
 
 
 def write_status(snapshot: Snapshot) -> None:
@@ -49,7 +59,7 @@ def write_startup_status(settings: Settings, problem: str) -> None:
     document = {
         "instance_id": None,
         "node": settings.node_name,
-        "state": "unknown",
+        "state": NodeState.UNKNOWN,
         "resources": {},
         "modes": {name: mode.value for name, mode in read_last_modes(settings).items()},
         "problems": [problem],
@@ -62,13 +72,13 @@ def _describe(snapshot: Snapshot, name: str) -> dict[str, Any]:
     instance = snapshot.get_instance(name, cluster.node_name)
     return {
         "state": snapshot.get_state(name),
-        "service_state": instance.state if cluster.is_joined else "unknown",
+        "service_state": instance.state if cluster.is_joined else ServiceState.UNKNOWN,
         "service_resources": snapshot.get_service(name).parts,
         "could_run": snapshot.prediction.could_run.get(name) if cluster.is_joined else None,
         "ip": address and address.ip,
-        "active_node": snapshot.status.node(snapshot.get_holder(name)).name or None,
-        "is_ip_moving": bool(address and address.phase != SETTLED),
-        "is_location_current": snapshot.is_status_current,
+        "active_node": snapshot.get_node_name(snapshot.get_holder(name)) or None,
+        "is_ip_moving": bool(address and address.decision.is_moving),
+        "is_location_current": snapshot.is_arbiter_state_current,
         "fallback_objection": fallback.find_objection(snapshot, name),
     }
 
@@ -76,7 +86,7 @@ def _describe(snapshot: Snapshot, name: str) -> dict[str, Any]:
 def _list_problems(snapshot: Snapshot) -> Iterator[str]:
     cluster = snapshot.cluster
     yield from (f"{task.value}: {error}" for task, error in snapshot.errors.items() if error)
-    if cluster.state in ("offline", "pending"):
+    if cluster.state in (NodeState.OFFLINE, NodeState.PENDING):
         yield "this node has not joined the cluster"
     yield from (f"{node} is unreachable" for node in sorted(snapshot.lost_peers))
     if snapshot.confirmed is None:
@@ -89,7 +99,7 @@ def _list_problems(snapshot: Snapshot) -> Iterator[str]:
         if cluster.is_joined and (error := snapshot.get_service(name).error):
             yield error
         instance = snapshot.get_instance(name, cluster.node_name)
-        if cluster.is_joined and instance.state == "failed":
+        if cluster.is_joined and instance.state == ServiceState.FAILED:
             yield f"{instance.resource} has failed on this node"
         if snapshot.confirmed and name not in snapshot.addresses:
             yield f"the arbiter knows no floating IP that follows {name}"
@@ -129,13 +139,11 @@ def read_status(settings: Settings) -> dict[str, Any]:
         age = time.monotonic() - document.pop("written_at")
         is_running = os.path.exists(f"/proc/{document['pid']:d}") and age < 2 * STEADY_SECONDS
     except PermissionError:
-        raise StatusError(
-            "The agent's status is not readable. Run: sudo eip-agent status"
-        ) from None
+        raise StatusError("The agent's status is not readable", "sudo eip-agent status") from None
     except (OSError, *PARSE_ERRORS):
         is_running = False
     if not is_running:
-        raise StatusError("The agent is not running. Run: systemctl status eip-agent")
+        raise StatusError("The agent is not running", "systemctl status eip-agent")
     return document
 
 

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Mapping
-from dataclasses import asdict
-from typing import Any, Protocol
+from typing import Protocol
 
-from eip_contract.state import AddressStatus, ClusterStatus, NodeStatus, read_floating_ip
+from eip_contract.records import from_map, to_map
 from eip_contract.validation import PARSE_ERRORS
 
 from eip_agent.config import Settings
@@ -41,7 +39,9 @@ class FileStorage:
         try:
             with open(self._path, "rb") as file:
                 document = json.load(file)
-            return _decode(document) if document["owner"] == self._owner else SavedState()
+            return (
+                from_map(SavedState, document) if document["owner"] == self._owner else SavedState()
+            )
         except (OSError, *PARSE_ERRORS):
             return SavedState()
 
@@ -49,7 +49,7 @@ class FileStorage:
         """Replace the saved state atomically, or raise `OSError`."""
         os.makedirs(self._directory, mode=0o700, exist_ok=True)
         with open(f"{self._path}.new", "w", encoding="ascii") as file:
-            json.dump({"owner": self._owner, **_encode(state)}, file)
+            json.dump({"owner": self._owner, **to_map(state)}, file)
             file.flush()
             os.fsync(file.fileno())
         os.replace(f"{self._path}.new", self._path)
@@ -59,31 +59,3 @@ class FileStorage:
             os.fsync(directory)
         finally:
             os.close(directory)
-
-
-def _encode(state: SavedState) -> dict[str, Any]:
-    return {
-        "addresses": {name: asdict(address) for name, address in state.status.addresses.items()},
-        "nodes": {instance_id: node._asdict() for instance_id, node in state.status.nodes.items()},
-        "members": state.status.members,
-        "moves": state.moves,
-    }
-
-
-def _decode(document: Mapping[str, Any]) -> SavedState:
-    addresses = {name: _decode_address(fields) for name, fields in document["addresses"].items()}
-    nodes = {instance_id: _decode_node(fields) for instance_id, fields in document["nodes"].items()}
-    status = ClusterStatus(0, addresses, nodes, members=tuple(document["members"]))
-    return SavedState(status, {name: int(at_ms) for name, at_ms in document["moves"].items()})
-
-
-def _decode_address(fields: Mapping[str, Any]) -> AddressStatus:
-    values: dict[str, Any] = {**fields, "floating_ip": read_floating_ip(fields["floating_ip"])}
-    return AddressStatus(**values)
-
-
-def _decode_node(fields: Mapping[str, Any]) -> NodeStatus:
-    values: dict[str, Any] = {
-        name: tuple(value) if isinstance(value, list) else value for name, value in fields.items()
-    }
-    return NodeStatus(**values)

@@ -8,14 +8,15 @@ from __future__ import annotations
 
 import threading
 import traceback
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, Callable, Protocol
 
-from eip_contract.state import ClusterStatus
+from eip_contract.records import to_map
+from eip_contract.state import ClusterState
 
 from eip_agent import fallback, schedule
-from eip_agent.arbiter import ArbiterClient
+from eip_agent.arbiter_client import ArbiterClient
 from eip_agent.aws.ec2 import Ec2, check_access
 from eip_agent.aws.http import AwsError
 from eip_agent.aws.imds import CredentialCache, InstanceMetadata
@@ -29,9 +30,9 @@ from eip_agent.snapshot import (
     Snapshot,
     Task,
     advance,
+    record_arbiter_state,
     record_failed_poll,
     record_poll,
-    record_status,
     track,
 )
 from eip_agent.storage import Storage
@@ -50,7 +51,7 @@ class Clock(Protocol):
         """Return the seconds since the epoch."""
 
 
-class Store:
+class SharedSnapshot:
     """Holds the current snapshot, which is all that threads share. No I/O occurs under its lock."""
 
     def __init__(self, snapshot: Snapshot, changed: threading.Condition, clock: Clock) -> None:
@@ -82,9 +83,9 @@ class Store:
 
 @dataclass(frozen=True)
 class Agent:
-    """The store and the clients, and the tasks that connect them."""
+    """The snapshot and the clients, and the tasks that connect them."""
 
-    store: Store
+    shared: SharedSnapshot
     manager: ClusterManager
     arbiter: ArbiterClient
     metadata: InstanceMetadata
@@ -98,30 +99,30 @@ class Agent:
             Task.CLUSTER: schedule.schedule_poll,
             Task.SCHEDULER: schedule.schedule_prediction,
             Task.METADATA: schedule.schedule_metadata,
-            Task.DYNAMODB: schedule.schedule_status,
+            Task.DYNAMODB: schedule.schedule_state_read,
             Task.EVENTBRIDGE: partial(schedule.schedule_send, Task.EVENTBRIDGE),
         }
-        if self.store.snapshot.settings.function_url:
+        if self.shared.snapshot.settings.function_url:
             schedules[Task.FUNCTION_URL] = partial(schedule.schedule_send, Task.FUNCTION_URL)
-        if self.store.snapshot.settings.has_fallback:
+        if self.shared.snapshot.settings.has_fallback:
             schedules[Task.FALLBACK] = schedule.schedule_fallback
         return schedules
 
     def report(self) -> None:
         """Build the next report, which makes the transports due. This never blocks."""
-        is_news = has_changed(self.store.snapshot)
-        snapshot = self.store.apply(lambda s: replace(s, outgoing=build_outgoing(s)))
+        is_news = has_changed(self.shared.snapshot)
+        snapshot = self.shared.apply(lambda s: replace(s, outgoing=build_outgoing(s)))
         if is_news and snapshot.outgoing:
             report = snapshot.outgoing.report
             log(
                 INFO,
                 "Reporting a change",
                 seq=report.seq,
-                node=report.pacemaker.state,
+                node=report.pacemaker_state,
                 resources={name: entry.state for name, entry in report.resources.items()},
-                unreachable=[suspect.node_name for suspect in report.suspects],
+                unreachable=list(report.suspects),
                 claims=report.pending_claims,
-                request=report.request and asdict(report.request),
+                request=report.request and to_map(report.request),
                 fallback=fallback.list_objections(snapshot),
             )
 
@@ -131,17 +132,17 @@ class Agent:
             Task.CLUSTER: self._reconcile_cluster,
             Task.SCHEDULER: self._predict,
             Task.METADATA: self._read_metadata,
-            Task.DYNAMODB: self._read_status,
+            Task.DYNAMODB: self._read_arbiter_state,
             Task.FALLBACK: self._run_fallback,
         }.get(task, partial(self._send, task))
-        before = self.store.apply(lambda s: replace(s, started_at={**s.started_at, task: s.now}))
+        before = self.shared.apply(lambda s: replace(s, started_at={**s.started_at, task: s.now}))
         self._run_step(task, step, before)
 
     def watch_cluster(self) -> None:
         """Wait briefly for an event, and then check the links. Any change makes a poll due."""
         if self.manager.wait_for_event(schedule.LINK_SECONDS):
-            self.store.apply(lambda s: replace(s, alerted_at=s.now))
-        self._run_step(Task.LINKS, self._read_links, self.store.snapshot)
+            self.shared.apply(lambda s: replace(s, alerted_at=s.now))
+        self._run_step(Task.LINKS, self._read_links, self.shared.snapshot)
 
     def _run_step(self, task: Task, step: Callable[[Snapshot], None], before: Snapshot) -> None:
         """Run a task's step. An error is recorded, and logged unless the task was failing."""
@@ -159,7 +160,7 @@ class Agent:
             log(INFO, "Task recovered", task=task.value)
         elif priority == ERROR or not previous_error:
             log(priority, "Task failed", task=task.value, reason=error)
-        self.store.apply(lambda s: replace(s, errors={**s.errors, task: error}))
+        self.shared.apply(lambda s: replace(s, errors={**s.errors, task: error}))
 
     def _reconcile_cluster(self, before: Snapshot) -> None:
         """Poll the cluster, and then make at most one change, so that each has a current basis."""
@@ -167,18 +168,18 @@ class Agent:
             cluster = self.manager.read_cluster(before.cluster, before.settings.resources)
         except Exception as error:
             is_down = isinstance(error, ClusterError) and error.is_disconnected
-            self.store.apply(lambda s: record_failed_poll(s, before.now, is_disconnected=is_down))
+            self.shared.apply(lambda s: record_failed_poll(s, before.now, is_disconnected=is_down))
             raise
-        snapshot = self.store.apply(lambda s: record_poll(s, cluster, before.now))
+        snapshot = self.shared.apply(lambda s: record_poll(s, cluster, before.now))
         if not cluster.is_joined:
             return
         dc = None if cluster.dc in snapshot.lost_peers else cluster.dc
         needs_dc = snapshot.is_moving or (cluster.is_fragile and plan_changes(snapshot))
         is_dc_idle = bool(dc and needs_dc and self.manager.is_idle(dc))
-        self.store.update(is_dc_idle=is_dc_idle)
-        snapshot = self.store.apply(lambda s: replace(s, progress=update_progress(s)))
+        self.shared.update(is_dc_idle=is_dc_idle)
+        snapshot = self.shared.apply(lambda s: replace(s, progress=update_progress(s)))
         changes = plan_changes(snapshot)
-        snapshot = self.store.update(
+        snapshot = self.shared.update(
             pending_changes=track(snapshot.pending_changes, changes, snapshot.now),
             applied_changes=snapshot.applied_changes if snapshot.request else frozenset(),
         )
@@ -186,13 +187,13 @@ class Agent:
             if not snapshot.errors[Task.CLUSTER]:  # A change that keeps failing is logged once.
                 log(INFO, "Changing the cluster", change=repr(change), is_dc_idle=is_dc_idle)
             # A command that fails with a timeout may still take effect, so it counts as applied.
-            self.store.update(applied_changes=snapshot.applied_changes | {change})
+            self.shared.update(applied_changes=snapshot.applied_changes | {change})
             self.manager.apply(change)
 
     def _read_links(self, before: Snapshot) -> None:
         unreachable = self.manager.find_unreachable(before.cluster.members)
         if unreachable != before.unreachable:
-            self.store.apply(lambda s: replace(s, unreachable=unreachable, alerted_at=s.now))
+            self.shared.apply(lambda s: replace(s, unreachable=unreachable, alerted_at=s.now))
 
     def _predict(self, before: Snapshot) -> None:
         """Ask the scheduler whether each service could run here, unless it already does."""
@@ -206,7 +207,7 @@ class Agent:
                 except ClusterError as error:
                     errors.append(error)
         finally:
-            self.store.apply(
+            self.shared.apply(
                 lambda s: replace(
                     s,
                     prediction=Prediction(
@@ -226,22 +227,22 @@ class Agent:
             sent = {t: max(outgoing.number, snapshot.sent.get(t, (0, 0))) for t in transports}
             return replace(snapshot, sent={**snapshot.sent, **sent})
 
-        self.store.apply(partial(mark_sent, (transport,)))
+        self.shared.apply(partial(mark_sent, (transport,)))
         if transport is Task.EVENTBRIDGE:
             self.arbiter.put_event(outgoing.report)
-        elif status := self.arbiter.call_function(outgoing.report):
-            self._record_status(status, before.now)
-        self.store.apply(partial(mark_sent, _TRANSPORTS))
+        elif state := self.arbiter.call_function(outgoing.report):
+            self._record_arbiter_state(state, before.now)
+        self.shared.apply(partial(mark_sent, _TRANSPORTS))
 
-    def _read_status(self, before: Snapshot) -> None:
-        self._record_status(self.arbiter.get_status(), before.now)
+    def _read_arbiter_state(self, before: Snapshot) -> None:
+        self._record_arbiter_state(self.arbiter.read_state(), before.now)
 
-    def _record_status(self, status: ClusterStatus, read_at: float) -> None:
-        before = self.store.snapshot
-        after = self.store.apply(lambda s: record_status(s, status, read_at))
+    def _record_arbiter_state(self, state: ClusterState, read_at: float) -> None:
+        before = self.shared.snapshot
+        after = self.shared.apply(lambda s: record_arbiter_state(s, state, read_at))
         for name, address in after.addresses.items():
-            if address.holder != before.get_holder(name):
-                node = after.status.node(address.holder).name
+            if address.decision.holder != before.get_holder(name):
+                node = after.get_node_name(address.decision.holder)
                 log(INFO, "The active node has changed", resource=name, ip=address.ip, node=node)
 
     def _read_metadata(self, before: Snapshot) -> None:
@@ -252,7 +253,7 @@ class Agent:
                 self.arbiter.close_ipv4_connections()
                 self.ec2.close_ipv4_connections()
         finally:
-            self.store.update(public_ips=public_ips)
+            self.shared.update(public_ips=public_ips)
             self.credentials.refresh()
 
     def _run_fallback(self, before: Snapshot) -> None:
@@ -268,25 +269,25 @@ class Agent:
             if isinstance(error, AwsError) and error.has_response:
                 self._apply_fallback(name, None)  # A failover must not depend on the lookup.
             else:
-                self.store.apply(lambda s: fallback.record_isolation(s, name))
+                self.shared.apply(lambda s: fallback.record_isolation(s, name))
             raise
         self._apply_fallback(name, location)
-        objection = fallback.find_objection(self.store.snapshot, name)
+        objection = fallback.find_objection(self.shared.snapshot, name)
         if objection != fallback.find_objection(before, name):
             log(INFO, "The fallback leaves the IP in place", resource=name, reason=objection)
 
     def _apply_fallback(self, name: str, location: frozenset[str] | None) -> None:
-        snapshot = self.store.apply(lambda s: fallback.record_location(s, name, location))
+        snapshot = self.shared.apply(lambda s: fallback.record_location(s, name, location))
         if (rival := fallback.find_rival(snapshot, name)) and not self.ec2.is_running(rival):
-            snapshot = self.store.apply(lambda s: fallback.record_stopped_rival(s, name))
+            snapshot = self.shared.apply(lambda s: fallback.record_stopped_rival(s, name))
         if fallback.find_objection(snapshot, name):
             return
         address = snapshot.addresses[name]
         log(WARNING, "Moving the floating IP without the arbiter", resource=name, ip=address.ip)
         at_ms = self.ec2.now_ms()
-        self.store.apply(lambda s: fallback.record_attempt(s, name, at_ms))
-        self.ec2.move(address, snapshot.status.node(snapshot.identity.instance_id))
-        self.store.apply(lambda s: fallback.record_arrival(s, name, at_ms))
+        self.shared.apply(lambda s: fallback.record_attempt(s, name, at_ms))
+        self.ec2.move(address, snapshot.saved.arbiter_state.nodes[snapshot.identity.instance_id])
+        self.shared.apply(lambda s: fallback.record_arrival(s, name, at_ms))
 
     def _check_fallback(self, before: Snapshot) -> None:
         """Save the fallback's state, and test its route to EC2 and its permissions."""
@@ -297,15 +298,15 @@ class Agent:
         except (AwsError, OSError) as exception:
             error = str(exception) or type(exception).__name__
         finally:
-            self.store.apply(lambda s: fallback.record_check(s, before, error))
+            self.shared.apply(lambda s: fallback.record_check(s, before, error))
         if error != before.fallback_check.error:
             log(INFO, "Checked the fallback", is_ready=not error, reason=error)
 
     def _test_fallback(self, before: Snapshot) -> str:
         """Return the first setup problem, or "". Raise `AwsError` if a call to EC2 fails."""
-        status, own_id = before.saved.status, before.identity.instance_id
+        state, own_id = before.saved.arbiter_state, before.identity.instance_id
         for name in before.settings.resources:
-            if problem := fallback.find_setup_problem(status, own_id, name):
+            if problem := fallback.find_setup_problem(state, own_id, name):
                 return problem
-            check_access(self.ec2, status.addresses[name], own_id, status.node(own_id))
+            check_access(self.ec2, state.addresses[name], state.nodes[own_id])
         return ""

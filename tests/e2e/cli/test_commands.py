@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 from eip_arbiter_cli import output
 from eip_arbiter_cli.options import Context
-from eip_contract.report import ResourceState
-from eip_contract.service import ServiceInstance, ServiceStatus
+from eip_contract.report import ResourceReport, ResourceState
+from eip_contract.service import ServiceInstance, ServiceReport, ServiceState
 
 from tests.support.cli_fixtures import Run
 from tests.support.cluster_driver import Cluster
@@ -105,8 +105,12 @@ class TestQueries:
     def test_status_has_one_table_with_the_service_of_each_node(
         self, run: Run, web: Cluster
     ) -> None:
-        service = ServiceStatus((ServiceInstance("n1"),), ("n1",), ("eip", "nginx"))
-        resources = {"eip": ResourceState("started", 0, could_run=True, service=service)}
+        service = ServiceReport(
+            (ServiceInstance("n1", ServiceState.RUNNING),), ("n1",), ("eip", "nginx")
+        )
+        resources = {
+            "eip": ResourceReport(ResourceState.STARTED, 0, could_run=True, service=service)
+        }
         web.send(web.runs("n1", resources=resources, next_report_within_ms=60_000))
         _, table, fallback = run("status", web.id).out.split("\n\n")
         assert fallback.startswith("The cluster has no fallback")
@@ -121,8 +125,10 @@ class TestQueries:
     def test_doctor_accepts_any_service_and_names_the_next_check(
         self, run: Run, web: Cluster, names: tuple[str, ...]
     ) -> None:
-        service = ServiceStatus((ServiceInstance("n1"),), ("n1",), names)
-        resources = {"eip": ResourceState("started", 0, could_run=True, service=service)}
+        service = ServiceReport((ServiceInstance("n1", ServiceState.RUNNING),), ("n1",), names)
+        resources = {
+            "eip": ResourceReport(ResourceState.STARTED, 0, could_run=True, service=service)
+        }
         web.send(web.runs("n1", resources=resources, next_report_within_ms=60_000))
         result = run("doctor", web.id)
         assert (result.status, "sudo eip-agent doctor" in result.out) == (0, True)
@@ -145,7 +151,7 @@ class TestQueries:
         assert f"n2 could run the service and get {web.public_ip}" in run("doctor", web.id).out
 
     def test_doctor_exits_with_1_before_setup(self, run: Run, cluster: Cluster) -> None:
-        missing = {"eip": ResourceState("stopped", 0, is_missing=True)}
+        missing = {"eip": ResourceReport(ResourceState.STOPPED, 0, is_missing=True)}
         for node in ("n1", "n2"):
             cluster.send(cluster.stands_by(node, next_report_within_ms=60_000, resources=missing))
         result = run("doctor", cluster.id, "--json")
@@ -250,12 +256,12 @@ class TestActions:
 
     def test_failover_waits_until_the_request_completes(self, run: Run, web: Cluster) -> None:
         def simulate_failover() -> None:
-            while web.address.request is None:
+            while web.address.decision.request is None:
                 time.sleep(0.1)
             time.sleep(3)  # Let the CLI poll the pending request, even on a busy machine.
             web.send(web.stands_by("n1", could_run=None))
             web.send(web.keeps_claiming("n2", lost=()))
-            web.send(web.completes("n2", web.address.request.id, for_ms=0))
+            web.send(web.completes("n2", web.address.decision.request.id, for_ms=0))
             time.sleep(2.5)
             web.send(web.stands_by("n1"))
 
@@ -270,11 +276,11 @@ class TestActions:
 
     def test_switchover_fails_if_the_service_moves_back(self, run: Run, web: Cluster) -> None:
         def simulate_move_and_failback() -> None:
-            while web.address.request is None:
+            while web.address.decision.request is None:
                 time.sleep(0.1)
             web.send(web.stands_by("n1", could_run=None))
             web.send(web.keeps_claiming("n2", lost=()))
-            web.send(web.completes("n2", web.address.request.id, for_ms=0))
+            web.send(web.completes("n2", web.address.decision.request.id, for_ms=0))
             web.send(web.stands_by("n2"))
             web.send(web.keeps_claiming("n1", lost=()))
             web.send(web.runs("n1", for_ms=0))

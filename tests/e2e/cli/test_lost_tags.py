@@ -231,7 +231,7 @@ def test_lost_tags_change_nothing_before_the_first_grant_or_after_an_agent_resta
     joined.report_fields["state"] = "stopped"
     joined.check()
     before = joined.read_mapping()
-    assert not web.snapshot.addresses["site"].rule
+    assert not web.snapshot.addresses["site"].decision.rule
     tags = select_tags(joined, web.instance("n2"), web.world.addresses["eip"].allocation_id)
     joined.remove_tags([tag for tag in tags if tag[1] != CLUSTER_TAG])
     joined.report_fields["incarnation"] = 2

@@ -161,7 +161,7 @@ def test_join_tags_existing_resources_and_no_address_moves(run: Run, mixed: Clus
     resources = dict.fromkeys(("eip", "vip"), runs.resources["eip"])
     mixed.local.deliver(replace(runs, resources=resources, pending_claims=("eip", "vip")))
     mixed.local.deliver(mixed.stands_by("n2"))
-    assert {a.holder for a in mixed.snapshot.addresses.values()} == {mixed.instance("n1")}
+    assert {a.decision.holder for a in mixed.snapshot.addresses.values()} == {mixed.instance("n1")}
     assert mixed.snapshot.nodes[mixed.instance("n2")].source_dest_check_off
     assert [m for m in list_moves(mixed.aws, since) if m.from_interface != m.to_interface] == []
 
@@ -720,7 +720,7 @@ def test_leave_removes_the_cluster_resolves_its_alerts_and_allows_rejoining(
     )
     assert run(*join_args(web)).status == ExitCode.OK
     web.local.deliver(web.runs("n1", pending_claims=("eip",)))
-    assert (web.holder, web.address.term) == ("n1", 1)
+    assert (web.holder, web.address.decision.term) == ("n1", 1)
     assert web.snapshot.table_id != table_id, "the terms restart, so the table ID must change"
     assert [m for m in web.moves(since) if m.from_interface != m.to_interface] == []
 

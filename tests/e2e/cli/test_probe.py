@@ -73,10 +73,10 @@ def on_request(shell: pytest.MonkeyPatch, *steps: Callable[[], object]) -> None:
 
 
 def move_to_n2(web: Cluster) -> None:
-    assert web.address.request
+    assert web.address.decision.request
     web.send(web.stands_by("n1", could_run=None))
     web.send(web.keeps_claiming("n2", lost=()))
-    web.send(web.completes("n2", web.address.request.id, for_ms=0))
+    web.send(web.completes("n2", web.address.decision.request.id, for_ms=0))
 
 
 def switch_over(run: Run, web: Cluster, *options: str) -> CliResult:
@@ -100,7 +100,11 @@ def test_unreachable_target_fails_and_only_the_printed_command_moves_back(
     shell.setattr(probe, "_RECOVERY_TIMEOUT_SECONDS", 1.0)
     on_request(shell, lambda: port.refuse(10_000), lambda: move_to_n2(web))
     result = switch_over(run, web, "--yes", "--region", web.aws.region)
-    assert (result.status, web.holder, web.address.request) == (ExitCode.PROBLEMS, "n2", None)
+    assert (result.status, web.holder, web.address.decision.request) == (
+        ExitCode.PROBLEMS,
+        "n2",
+        None,
+    )
     command = shlex.split(result.out.rpartition("run: eip-arbiter")[2])
     assert command[-2:] == ["--region", web.aws.region]
     web.send(web.runs("n2", next_report_within_ms=60_000))
@@ -149,14 +153,17 @@ def test_nothing_is_requested_unless_the_move_can_be_measured(
     run: Run, web: Cluster, port: Port, *, option: str, is_open: bool, status: ExitCode
 ) -> None:
     port.is_open = lambda: is_open
-    assert (switch_over(run, web, "--yes", option).status, web.address.request) == (status, None)
+    assert (switch_over(run, web, "--yes", option).status, web.address.decision.request) == (
+        status,
+        None,
+    )
 
 
 def test_switchover_is_refused_if_the_port_closes_during_the_prompt(
     run: Run, web: Cluster, port: Port, shell: pytest.MonkeyPatch
 ) -> None:
     shell.setattr("eip_arbiter_cli.options.Context.confirm", lambda *_, **__: port.refuse(100))
-    assert (switch_over(run, web).status, web.address.request) == (ExitCode.REFUSED, None)
+    assert (switch_over(run, web).status, web.address.decision.request) == (ExitCode.REFUSED, None)
 
 
 @pytest.mark.usefixtures("port")

@@ -30,7 +30,7 @@ def start_loop() -> subprocess.Popen[bytes]:
 
 def act_as_nodes(cluster: Cluster) -> None:
     """Complete a pending request for n2, or else send each node's periodic report."""
-    if request := cluster.address.request:
+    if request := cluster.address.decision.request:
         cluster.send(cluster.stands_by("n1", could_run=None))
         cluster.send(cluster.keeps_claiming("n2", lost=()))
         cluster.send(cluster.completes("n2", request.id, for_ms=0))
@@ -50,7 +50,7 @@ def test_loop_switches_over_only_the_clusters_that_are_active_in_the_zone(
     inside = [make_healthy(new_cluster()) for _ in range(2)]
     clusters = [outside, *inside]
     outside.local.fleet.save_cluster_ids(frozenset(cluster.id for cluster in clusters))
-    terms = [cluster.address.term for cluster in clusters]
+    terms = [cluster.address.decision.term for cluster in clusters]
 
     with start_loop() as loop:
         while loop.poll() is None:
@@ -60,7 +60,9 @@ def test_loop_switches_over_only_the_clusters_that_are_active_in_the_zone(
 
     assert loop.returncode == 0
     assert [cluster.holder for cluster in clusters] == ["n2"] * 3
-    assert [cluster.address.term - term for cluster, term in zip(clusters, terms, strict=True)] == [
+    assert [
+        cluster.address.decision.term - term for cluster, term in zip(clusters, terms, strict=True)
+    ] == [
         0,
         1,
         1,

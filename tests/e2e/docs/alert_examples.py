@@ -10,12 +10,13 @@ from dataclasses import replace
 from eip_arbiter.arbitration.notifications import Notification
 from eip_arbiter.aws.mailer import format_email
 from eip_arbiter.config import Settings
-from eip_arbiter.decision.models import ClusterState, HistoryEntry, HistoryFacts
 from eip_arbiter.health.checker import ClusterHealth, HealthChecker
 from eip_arbiter.health.models import AlertState, Assignment, CheckResult, Ec2Findings
 from eip_arbiter.health.problems import TABLE
 from eip_arbiter.reconciler.alerts import build_move_summary, update_alerts
-from eip_contract.service import ServiceInstance, ServiceStatus
+from eip_contract.history import HistoryEntry, HistoryFacts
+from eip_contract.service import ServiceInstance, ServiceReport, ServiceState
+from eip_contract.state import ClusterState
 
 from tests.support.builders import (
     N2,
@@ -40,9 +41,11 @@ BEGAN_AT_MS = NOW - 120_000
 THREE_NODES = ("n1", "n2", "n3")
 
 
-def build_nginx(state: str) -> ServiceStatus:
+def build_nginx(state: str) -> ServiceReport:
     """Return a service whose resource nginx is in the given state on n1."""
-    return ServiceStatus((ServiceInstance("n1", state, "nginx"),), ("n1",), ("eip", "nginx"))
+    return ServiceReport(
+        (ServiceInstance("n1", ServiceState(state), "nginx"),), ("n1",), ("eip", "nginx")
+    )
 
 
 STATES = {
@@ -87,7 +90,7 @@ def move_address() -> list[Notification]:
     facts = HistoryFacts(reason="n1 stopped reporting")
     grant = HistoryEntry(
         cluster_id="web",
-        at_ms=moved.changed_at_ms,
+        at_ms=moved.decision.changed_at_ms,
         version=state.version,
         resource="eip",
         term=8,

@@ -6,10 +6,10 @@ import json
 import os
 import shutil
 import subprocess
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from eip_contract.report import NodeState
 
 from tests import ROOT
 from tests.e2e.docs.pages import read_blocks
@@ -51,8 +51,11 @@ def test_forced_failover_is_accepted_for_a_node_in_standby_mode(tmp_path: Path) 
         cluster.settle_on_n1()
         # Only a forced failover may target a node in standby mode. The long report deadline gives
         # the AWS CLI time to start on a busy machine.
-        standby_mode = replace(cluster.stands_by("n2").pacemaker, state="standby")
-        cluster.send(cluster.stands_by("n2", pacemaker=standby_mode, next_report_within_ms=300_000))
+        cluster.send(
+            cluster.stands_by(
+                "n2", pacemaker_state=NodeState.STANDBY, next_report_within_ms=300_000
+            )
+        )
 
         output = run_as_operator(aws, block.text, home=tmp_path)
 

@@ -20,10 +20,9 @@ from botocore.exceptions import ClientError
 from eip_agent.aws.http import AwsError
 from eip_arbiter.aws.ec2 import Ec2, ElasticIpProvider
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
-from eip_arbiter.decision.models import Phase
 from eip_arbiter.ports import Ec2Error
+from eip_contract.address import ElasticIp, Phase
 from eip_contract.report import ReportRejected
-from eip_contract.state import ElasticIp
 
 from tests.integration.arbitration.test_function_url import send_report
 from tests.support.cluster_driver import Cluster
@@ -142,7 +141,7 @@ def check_overlay_ip_move(setup: Setup) -> None:
     since = cluster.aws.journal.now()
     local.deliver(cluster.claims("n2", lost=()))
     local.deliver(cluster.report("n2", state="started", for_ms=0))
-    assert (cluster.holder, cluster.address.phase) == ("n2", Phase.SETTLED)
+    assert (cluster.holder, cluster.address.decision.phase) == ("n2", Phase.SETTLED)
     Invocations.eventually(lambda: [{}] * (cluster.world.holder() == "n2"), seconds=30)
     calls = [c for c in cluster.calls(since, "local") if c.operation == "ReplaceRoute"]
     assert len(calls) == len(cluster.world.overlays["eip"].tables)

@@ -15,10 +15,12 @@ import pytest
 from eip_arbiter.api.queries import format_summary
 from eip_arbiter.aws.fleet_store import decode_check_item, encode_check_result
 from eip_arbiter.decision import decide
-from eip_arbiter.decision.models import ClusterState, FailoverRequest, RequestOutcome
 from eip_arbiter.health.models import CheckResult
 from eip_arbiter.reconciler.alerts import update_alerts
-from eip_contract.report import RequestProgress
+from eip_contract.address import FailoverRequest
+from eip_contract.history import RequestOutcome
+from eip_contract.report import RequestProgress, RequestState
+from eip_contract.state import ClusterState
 
 from tests.support.builders import N2, NOW, POLICY, address, snapshot
 from tests.support.noise import VARIANTS, Noise, rebuild, strip_text
@@ -67,8 +69,8 @@ def compute_request_ends() -> dict[str, Any]:
     request = FailoverRequest("ops-1", N2, False, NOW - 30_000, NOW + 60_000)
     granted = address(holder=N2, changed_at_ms=NOW - 5_000, request=request)
     targets = {
-        "completed": n2(state="started", request=RequestProgress("ops-1", "done")),
-        "failed": n2(request=RequestProgress("ops-1", "failed", "a ban")),
+        "completed": n2(state="started", request=RequestProgress("ops-1", RequestState.DONE)),
+        "failed": n2(request=RequestProgress("ops-1", RequestState.FAILED, "a ban")),
     }
     results = {}
     for name, target in targets.items():

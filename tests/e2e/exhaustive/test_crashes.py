@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
 import pytest
-from eip_arbiter.decision.models import Phase
+from eip_contract.address import Phase
 from eip_contract.report import NodeReport
 
 from tests.support.cluster_driver import Cluster
@@ -127,7 +127,7 @@ def pacemaker_follows_request(cluster: Cluster) -> Iterator[TimedReport]:
     """Yield reports of both nodes, in which the resource moves if the request was accepted."""
     yield 9, cluster.runs("n1")
     yield 3, cluster.stands_by("n2")
-    if cluster.address.request:
+    if cluster.address.decision.request:
         yield 1, cluster.stands_by("n1")
         yield 0.1, cluster.claims("n2", lost=())
         yield 0.1, cluster.completes("n2")
@@ -205,7 +205,7 @@ def test_later_reports_recover_from_a_crash_after_any_call(
     else:  # No call follows the last one, so this case checks the run without a crash.
         step()
         assert tuple(local.calls.made) == scenario.calls
-        assert cluster.holder == scenario.holder or cluster.address.request
+        assert cluster.holder == scenario.holder or cluster.address.decision.request
     for seconds, report in scenario.then(cluster):
         local.deliver(report, after_seconds=seconds)
 
@@ -213,10 +213,14 @@ def test_later_reports_recover_from_a_crash_after_any_call(
     address = cluster.address
     assert cluster.holder == (scenario.holder if took_effect else "n1")
     assert cluster.world.holder() == cluster.holder
-    assert (address.phase, address.request, address.split_brain_claimant) == (
+    assert (
+        address.decision.phase,
+        address.decision.request,
+        address.decision.split_brain_claimant,
+    ) == (
         Phase.SETTLED,
         None,
         None,
     )
     assert len([m for m in cluster.moves(since) if m.from_interface != m.to_interface]) <= 1
-    assert cluster.granted_terms() == list(range(1, address.term + 1))
+    assert cluster.granted_terms() == list(range(1, address.decision.term + 1))

@@ -16,6 +16,7 @@ from eip_arbiter.arbitration.notifications import ADDRESS_MOVED, Notification
 from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.reconciler.loop import Reconciler
+from eip_contract.report import NodeState
 
 from tests.support import local_arbiter
 from tests.support.alert_receivers import render_payloads
@@ -68,9 +69,7 @@ def simulate_minute(cluster: Cluster, problem: InjectedProblem | None) -> None:
             state = changes.pop("pacemaker_state", "online")
             report = build_report(name, **changes)
             cluster.local.wait_while_reporting(cluster, report.instance_id, 0)
-            cluster.local.deliver(
-                replace(report, pacemaker=replace(report.pacemaker, state=state)), 0
-            )
+            cluster.local.deliver(replace(report, pacemaker_state=NodeState(state)), 0)
 
 
 def test_each_problem_pages_and_emails_once_when_opened_and_once_when_resolved(

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from eip_arbiter.arbitration.handler import ArbitrationHandler
 from eip_arbiter.arbitration.ratelimit import BUCKET_CAPACITY
-from eip_arbiter.aws.state_item import encode_state_response
+from eip_arbiter.aws.state_updates import encode_state_response
 from hypothesis import given, settings
 from hypothesis import strategies as st
 

@@ -9,16 +9,11 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_arbiter.decision.models import (
-    SHUTDOWN_STATES,
-    ClusterState,
-    FailoverRequest,
-    FailureKind,
-    HistoryEntry,
-    Phase,
-)
+from eip_arbiter.decision.policy import SHUTDOWN_STATES
 from eip_arbiter.ports import Store
-from eip_contract.state import ElasticIp
+from eip_contract.address import ElasticIp, FailoverRequest, FailureKind, Phase
+from eip_contract.history import HistoryEntry
+from eip_contract.state import ClusterState
 
 from tests.integration.store.both_stores import (
     NOW,
@@ -153,24 +148,25 @@ class StorePair:
             return None
         resource = rng.choice(sorted(state.addresses))
         holder = rng.choice((None, self._instance(number)))
-        address = replace(
-            state.addresses[resource],
-            holder=holder,
-            # The first grant has term 1.
-            term=max(1, state.addresses[resource].term + rng.randint(0, 1)),
-            phase=rng.choice((Phase.MOVING, Phase.MOVING, Phase.SETTLED))
-            if holder
-            else Phase.SETTLED,
-            changed_at_ms=self.at_ms,
-            deadline_ms=self.at_ms + 9,
-            rule=rng.choice(("no-active-node", "active-node-silent")),
-            split_brain_claimant=rng.choice((None, self._instance(1))),
-            request=rng.choice(
-                (None, FailoverRequest("o", self._instance(2), True, self.at_ms, NOW))
-            ),
-            ended_requests=rng.choice(((), ("0123456789abcdef", "0123456789"))),
-            failure=rng.choice((None, *FailureKind)),
-            association_id=rng.choice((None, f"eipassoc-{number}")),
+        address = (
+            state.addresses[resource]
+            .with_decision(
+                holder=holder,
+                term=max(1, state.addresses[resource].decision.term + rng.randint(0, 1)),
+                phase=rng.choice((Phase.MOVING, Phase.MOVING, Phase.SETTLED))
+                if holder
+                else Phase.SETTLED,
+                changed_at_ms=self.at_ms,
+                deadline_ms=self.at_ms + 9,
+                rule=rng.choice(("no-active-node", "active-node-silent")),
+                split_brain_claimant=rng.choice((None, self._instance(1))),
+                request=rng.choice(
+                    (None, FailoverRequest("o", self._instance(2), True, self.at_ms, NOW))
+                ),
+                ended_requests=rng.choice(((), ("0123456789abcdef", "0123456789"))),
+                failure=rng.choice((None, *FailureKind)),
+            )
+            .with_observed(association_id=rng.choice((None, f"eipassoc-{number}")))
         )
         return store.write(state, state.with_addresses(address), self._maybe_entry(state, rng))
 

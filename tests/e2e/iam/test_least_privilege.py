@@ -118,7 +118,7 @@ def run_all_operations(aws: AwsEmulator, cluster: Cluster) -> None:
     throttling = aws.faults.set("throttle", principal="Arbitration", operation="AssociateAddress")
     cluster.send(cluster.keeps_claiming("n1", lost=()))
     throttling.clear()
-    time.sleep(max(0.0, cluster.address.deadline_ms / 1000 - time.time()))
+    time.sleep(max(0.0, cluster.address.decision.deadline_ms / 1000 - time.time()))
     assert cluster.call_api("failover", target="n1", request_id="ops-2")["outcome"] == "accepted"
     assert cluster.world.holder() == "n1"
     aws.invoke("Reconciler", {})  # This run emails the moves.

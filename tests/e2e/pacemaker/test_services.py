@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 import pytest
 from eip_agent.cluster import Failure, Mode
-from eip_agent.pacemaker.commands import query_cib, query_status
+from eip_agent.pacemaker.runner import query_cib, query_status
 from eip_agent.pacemaker.services import ClusterView
 
 from tests.e2e.pacemaker.clusters import (

@@ -13,9 +13,9 @@ from typing import Any
 import pytest
 from eip_agent.cluster import BeginMove
 from eip_agent.snapshot import SavedState
-from eip_arbiter.decision.models import Membership
 from eip_arbiter.health.outages import Outage
 from eip_arbiter.ports import Conflict, Ec2Error
+from eip_contract.state import Membership
 
 from tests.simulation.checks import Check
 from tests.simulation.episodes import run_episode

@@ -44,8 +44,8 @@ def test_link_that_goes_down_is_reported_without_an_alert(node: FakeNode) -> Non
     start_without_regular_polls(node)
     node.write_cluster(alert=False, unreachable=["n2"])
     report = node.wait_for_report(lambda report: report.suspects, "the suspicion arrives")
-    assert [suspect.node_name for suspect in report.suspects] == ["n2"]
-    assert (report.pacemaker.members, report.next_report_within_ms) == (("n1", "n2"), 1000)
+    assert list(report.suspects) == ["n2"]
+    assert (report.members, report.next_report_within_ms) == (("n1", "n2"), 1000)
 
 
 @pytest.mark.parametrize("has_run", [False, True])

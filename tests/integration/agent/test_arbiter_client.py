@@ -18,16 +18,16 @@ def test_failed_read_raises_the_matching_error_kind(
     node.region.behavior = behavior
     client = build_arbiter_client(node)
     with pytest.raises(AwsError) as caught:
-        client.get_status()
+        client.read_state()
     assert caught.value.kind == kind
     node.region.behavior = "ok"
-    assert client.get_status().addresses["eip"].holder == PEER
+    assert client.read_state().addresses["eip"].decision.holder == PEER
 
 
 def test_error_for_an_unknown_cluster_names_the_tag(node: FakeNode) -> None:
     node.region.cluster_exists = False
     with pytest.raises(AwsError, match="eip-arbiter:cluster=c"):
-        build_arbiter_client(node).get_status()
+        build_arbiter_client(node).read_state()
 
 
 def test_report_arrives_unchanged_via_eventbridge(node: FakeNode) -> None:
@@ -39,7 +39,7 @@ def test_report_arrives_unchanged_via_the_url_which_returns_the_state(node: Fake
     status = build_arbiter_client(node).call_function(build_report())
     assert node.region.function_url_reports == [build_report()]
     assert status is not None
-    assert status.addresses["eip"].holder == PEER
+    assert status.addresses["eip"].decision.holder == PEER
 
 
 def test_put_event_raises_when_eventbridge_rejects_the_entry(node: FakeNode) -> None:

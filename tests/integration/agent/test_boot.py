@@ -86,7 +86,7 @@ def test_agent_without_pacemaker_reports_that_the_node_is_offline(node: FakeNode
     node.write_cluster(state="offline")
     node.start()
     report = node.region.reports[-1]
-    assert (report.pacemaker.state, report.resources["eip"].state) == ("offline", "unknown")
+    assert (report.pacemaker_state, report.resources["eip"].state) == ("offline", "unknown")
     assert report.resources["eip"].is_presumed_stopped
 
 

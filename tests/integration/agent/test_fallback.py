@@ -18,8 +18,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from eip_arbiter.decision.models import Policy
-from eip_contract.state import STATE_SORT_KEY, cluster_partition_key, read_status
+from eip_arbiter.decision.policy import Policy
+from eip_contract.state_item import STATE_SORT_KEY, cluster_partition_key, parse_state_item
 
 from tests.support.agent.fake_node import FakeNode, wait_until
 from tests.support.cluster_driver import Cluster
@@ -101,8 +101,10 @@ class Standby:
         aws = self.cluster.aws
         key = {"pk": {"S": cluster_partition_key(self.cluster.id)}, "sk": {"S": STATE_SORT_KEY}}
         dynamodb = aws.client("dynamodb", "lab")
-        status = read_status(dynamodb.get_item(TableName=aws.outputs["TableName"], Key=key)["Item"])
-        return status.addresses["eip"].fallback_moves.get(self.cluster.instance("n2"))
+        status = parse_state_item(
+            self.cluster.id, dynamodb.get_item(TableName=aws.outputs["TableName"], Key=key)["Item"]
+        )
+        return status.addresses["eip"].decision.fallback_moves.get(self.cluster.instance("n2"))
 
     def run_doctor(self) -> tuple[str, str]:
         """Return the level and the message of the doctor's finding about the fallback."""

@@ -84,13 +84,16 @@ def test_false_drift_is_not_emailed(web: AlertedCluster, seconds_between_runs: i
         missing = cluster.runs("n1", public_ips=())
         web.run_after_reports(missing, cluster.stands_by("n2"), seconds=seconds_between_runs)
     web.run_while_healthy()
-    assert (cluster.address.is_location_verified, cluster.address.term) == (True, 1)
+    assert (cluster.address.observed.is_verified, cluster.address.decision.term) == (True, 1)
     assert (web.receive_event_types(), web.receive_subjects()) == ([], [])
 
 
 def test_false_drift_that_ends_before_the_next_run_is_not_emailed(web: AlertedCluster) -> None:
     web.local.deliver(web.cluster.runs("n1", public_ips=()), 10)
-    assert (web.cluster.address.is_location_verified, web.cluster.address.term) == (True, 1)
+    assert (web.cluster.address.observed.is_verified, web.cluster.address.decision.term) == (
+        True,
+        1,
+    )
     web.run_while_healthy(50)
     assert (web.receive_event_types(), web.receive_subjects()) == ([], [])
 

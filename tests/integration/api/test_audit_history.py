@@ -78,7 +78,7 @@ def test_failover_to_the_active_node_ends_the_pending_request(cluster: Cluster) 
     response = cluster.call_api("failover", target="n1", request_id="ops-2", by="alice")
     assert response["outcome"] == "accepted", "the first move may already have begun"
     cluster.send(cluster.completes("n1", "ops-2"))
-    assert cluster.address.request is None
+    assert cluster.address.decision.request is None
 
 
 def test_actions_that_change_nothing_are_not_recorded(cluster: Cluster) -> None:

@@ -42,4 +42,8 @@ def test_overlay_ip_moves_in_one_attempt_after_a_closed_connection(
     routing.deliver(cluster.stands_by("n1"))
     fault = reset_connection(aws, "ReplaceRoute")
     routing.deliver(cluster.claims("n2", lost=()))
-    assert (cluster.address.phase.value, cluster.world.holder(), fault.hits) == ("settled", "n2", 1)
+    assert (cluster.address.decision.phase.value, cluster.world.holder(), fault.hits) == (
+        "settled",
+        "n2",
+        1,
+    )

@@ -12,7 +12,7 @@ from eip_arbiter.api.requests import RefusedError
 from eip_arbiter.aws.clients import EC2_CONFIG
 from eip_arbiter.aws.ec2 import ElasticIpProvider
 from eip_arbiter.ports import Ec2Error
-from eip_contract.state import ElasticIp
+from eip_contract.address import ElasticIp
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter, client
@@ -61,7 +61,7 @@ def test_forced_failover_is_refused_when_ec2_refuses_the_dry_run(
     fail_dry_runs(aws, {"mode": "error", "code": "UnauthorizedOperation", "status": 403})
     with pytest.raises(RefusedError, match="UnauthorizedOperation"):
         local.request_failover(cluster, force=True)
-    assert cluster.address.request is None
+    assert cluster.address.decision.request is None
 
 
 @pytest.mark.parametrize("fault", INCONCLUSIVE)

@@ -21,7 +21,7 @@ UNREADABLE = "{} is at risk: its state cannot be read. Reason: "
 
 def remove_holder(item: Item) -> None:
     address = item["addresses"]["M"]["eip"]["M"]
-    del address["holder"], address["interface_id"]
+    del address["decision"]["M"]["holder"], address["observed"]["M"]["location"]
 
 
 def remove_nodes(item: Item) -> None:
@@ -29,7 +29,7 @@ def remove_nodes(item: Item) -> None:
 
 
 def corrupt_timestamp(item: Item) -> None:
-    item["addresses"]["M"]["eip"]["M"]["changed_at_ms"] = {"S": "yesterday"}
+    item["addresses"]["M"]["eip"]["M"]["decision"]["M"]["changed_at_ms"] = {"S": "yesterday"}
 
 
 @pytest.fixture

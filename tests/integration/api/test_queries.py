@@ -6,8 +6,8 @@ from datetime import datetime
 
 import pytest
 from eip_arbiter.api.requests import RefusedError
-from eip_arbiter.decision.models import HistoryEntry
 from eip_arbiter.text import format_time, format_timestamp
+from eip_contract.history import HistoryEntry
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_contract.report import NodeReport, RequestProgress
+from eip_contract.report import NodeReport, RequestProgress, RequestState
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
@@ -59,7 +59,7 @@ def test_response_shows_the_progress_that_the_target_reports(
     cluster: Cluster, send_request: SendRequest, state: str, expected: str
 ) -> None:
     assert send_request(
-        cluster.stands_by("n2", request=RequestProgress("ops-1", state, "a ban"))
+        cluster.stands_by("n2", request=RequestProgress("ops-1", RequestState(state), "a ban"))
     ).startswith(expected)
 
 

@@ -44,7 +44,7 @@ def test_claim_is_granted_regardless_of_the_prediction(
     report_prediction(cluster, local, **BANNED)
     local.deliver(cluster.report("n1", for_ms=0))
     local.deliver(cluster.claims("n2", lost=(), **BANNED))
-    assert (cluster.holder, cluster.address.rule) == ("n2", "resource-stopped")
+    assert (cluster.holder, cluster.address.decision.rule) == ("n2", "resource-stopped")
 
 
 def test_unknown_result_is_a_problem_but_leaves_a_request_to_the_agent(

@@ -15,7 +15,7 @@ from botocore.exceptions import ClientError
 from eip_arbiter.aws import ec2 as ec2_address
 from eip_arbiter.aws.ec2 import ElasticIpProvider
 from eip_arbiter.ports import TAG_CLUSTER, TAG_STACK, UNAUTHORIZED, Ec2Error
-from eip_contract.state import ElasticIp
+from eip_contract.address import ElasticIp
 
 from tests.support.cluster_driver import Cluster
 from tools.lab.emulator.assumptions import INSTANT, Latencies

@@ -71,4 +71,4 @@ def test_failover_request_is_refused_with_the_reason_if_the_table_is_unavailable
     assert "; nothing was done" in reason
     assert "ThrottlingException" in reason
     fault.clear()
-    assert (cluster.world.holder(), cluster.address.request) == ("n1", None)
+    assert (cluster.world.holder(), cluster.address.decision.request) == ("n1", None)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from eip_arbiter.decision.models import Phase
+from eip_contract.address import Phase
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
@@ -33,7 +33,7 @@ class TestStaleDescriptions:
         local.deliver(cluster.runs("n1"))
         local.request_failover(cluster, "n1")
         after_the_deadline(local)
-        assert (cluster.address.phase, cluster.world.holder()) == (Phase.MOVING, "n2")
+        assert (cluster.address.decision.phase, cluster.world.holder()) == (Phase.MOVING, "n2")
         return since
 
     def test_grant_that_supersedes_a_move_calls_ec2_despite_a_stale_description(
@@ -97,4 +97,4 @@ class TestStaleDescriptions:
         for seconds in (65, 5, 5):
             local.deliver(cluster.runs("n1", public_ips=()), after_seconds=seconds)
         assert local.calls.made.count("AssociateAddress") == 1
-        assert (cluster.address.phase, cluster.world.holder()) == (Phase.SETTLED, "n1")
+        assert (cluster.address.decision.phase, cluster.world.holder()) == (Phase.SETTLED, "n1")

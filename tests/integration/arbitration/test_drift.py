@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from eip_arbiter.decision.models import Phase
+from eip_contract.address import Phase
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
@@ -20,10 +20,10 @@ class TestDrift:
         since = aws.journal.now()
         local.deliver(cluster.runs("n1", public_ips=()), after_seconds=65)
         assert local.telemetry.get_labels("decided") == ["lookup", "drift", "drift"]
-        assert (cluster.holder, cluster.address.term) == ("n1", 2)
+        assert (cluster.holder, cluster.address.decision.term) == ("n1", 2)
         assert moved_once_to(cluster, "n1", since)
         local.deliver(cluster.runs("n1"), after_seconds=10)
-        assert cluster.address.term == 2
+        assert cluster.address.decision.term == 2
 
     def test_metadata_lag_after_a_move_is_not_drift(
         self, cluster: Cluster, local: LocalArbiter
@@ -33,7 +33,7 @@ class TestDrift:
         local.wait_while_reporting(cluster, cluster.instance("n1"), delay_seconds)
         local.deliver(cluster.runs("n1", public_ips=()), after_seconds=0)
         assert local.calls.made == ["UpdateItem"]
-        assert cluster.address.term == 1
+        assert cluster.address.decision.term == 1
 
     def test_unavailable_metadata_service_is_not_drift(
         self, cluster: Cluster, local: LocalArbiter
@@ -51,7 +51,7 @@ class TestDrift:
         local.deliver(cluster.runs("n1", public_ips=()), after_seconds=65)
         assert "DescribeAddresses" in local.calls.made
         assert cluster.moves(since) == []
-        assert cluster.address.phase is Phase.SETTLED
+        assert cluster.address.decision.phase is Phase.SETTLED
 
     def test_address_is_restored_after_a_stalled_call_takes_effect_late(
         self, cluster: Cluster, local: LocalArbiter
@@ -62,5 +62,5 @@ class TestDrift:
         assert cluster.world.holder() == "n2"
         cluster.world.associate("n1")  # The call of term 1 takes effect minutes late.
         local.deliver(cluster.runs("n2", public_ips=()), after_seconds=65)
-        assert (cluster.holder, cluster.address.term) == ("n2", 3)
+        assert (cluster.holder, cluster.address.decision.term) == ("n2", 3)
         assert cluster.world.holder() == "n2"

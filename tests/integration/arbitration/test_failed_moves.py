@@ -8,9 +8,10 @@ from dataclasses import replace
 from typing import Any
 
 from eip_arbiter.arbitration.arbiter import MIN_CALL_MS
-from eip_arbiter.decision.models import ClusterState, Phase
 from eip_arbiter.ports import Store
-from eip_contract.report import ResourceState
+from eip_contract.address import Phase
+from eip_contract.report import ResourceReport, ResourceState
+from eip_contract.state import ClusterState
 
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import lines, messages, metrics, rules
@@ -32,7 +33,7 @@ def test_move_completes_in_the_same_invocation_if_ec2_throttles_once(
     local.deliver(claim)
     assert throttled.hits == 1
     assert local.telemetry.get_labels("count") == ["MoveTime", "Moves"]
-    assert (cluster.address.phase, cluster.address.term) == (Phase.SETTLED, 2)
+    assert (cluster.address.decision.phase, cluster.address.decision.term) == (Phase.SETTLED, 2)
     assert moved_once_to(cluster, "n2", since)
 
 
@@ -95,7 +96,7 @@ def test_interrupted_call_keeps_the_full_deadline_even_if_its_retry_is_throttled
     inject_associate_fault("refuse", times=1)
     inject_associate_fault("throttle", times=1)
     local.deliver(claim)
-    remaining_ms = cluster.address.deadline_ms - local.now_ms
+    remaining_ms = cluster.address.decision.deadline_ms - local.now_ms
     assert remaining_ms == local.arbiter.policy.move_timeout_ms
 
 
@@ -111,14 +112,14 @@ def test_throttled_move_is_retried_under_the_same_grant_after_two_seconds(
     local.deliver(claim)
     assert throttled.hits == 2
     assert local.telemetry.get_labels("count") == ["MoveFailed"]
-    assert (cluster.holder, cluster.address.phase) == ("n2", Phase.MOVING)
+    assert (cluster.holder, cluster.address.decision.phase) == ("n2", Phase.MOVING)
     local.clear_records()
     local.deliver(cluster.claims("n2"), after_seconds=1.5)
     assert local.telemetry.get_labels("kept") == ["waiting"]
     assert changes_of_place(cluster, since) == []
     local.deliver(cluster.claims("n2"), after_seconds=1)
     assert local.telemetry.get_labels("decided")[0] == "move-delayed"
-    assert (cluster.address.phase, cluster.address.term) == (Phase.SETTLED, 2)
+    assert (cluster.address.decision.phase, cluster.address.decision.term) == (Phase.SETTLED, 2)
     assert moved_once_to(cluster, "n2", since)
     grants = cluster.history("grant")
     assert [entry["rule"]["S"] for entry in grants] == ["no-active-node", "active-node-silent"]
@@ -148,12 +149,12 @@ def test_denied_move_is_logged_counted_and_retried_later(
     assert entry["error"].startswith("UnauthorizedOperation")
     assert (entry["cluster"], entry["term"], entry["phase"]) == (cluster.id, 2, "moving")
     assert metrics(granted) == [("MoveFailed", "Cluster", cluster.id, 1)]
-    assert (cluster.holder, cluster.address.phase) == ("n2", Phase.MOVING)
+    assert (cluster.holder, cluster.address.decision.phase) == ("n2", Phase.MOVING)
     assert cluster.world.holder() == "n1"
 
     fault.clear()
     after_the_deadline(local)
-    local.now_ms = max(local.now_ms, cluster.address.deadline_ms)
+    local.now_ms = max(local.now_ms, cluster.address.decision.deadline_ms)
     local.deliver(cluster.claims("n2", lost=()))
     assert local.telemetry.get_labels("decided")[0] == "move-delayed"
     assert moved_once_to(cluster, "n2", since)
@@ -170,15 +171,17 @@ def test_move_is_repeated_after_a_lost_response_and_the_address_moves_once(
     since, fault = aws.journal.now(), inject_associate_fault("lost_reply")
     local.deliver(claim)
     assert fault.hits == 2, "The client retries once if a call gets no response"
-    assert cluster.address.deadline_ms == local.now_ms + local.arbiter.policy.move_timeout_ms
-    assert (cluster.address.phase, cluster.world.holder()) == (Phase.MOVING, "n2")
+    assert (
+        cluster.address.decision.deadline_ms == local.now_ms + local.arbiter.policy.move_timeout_ms
+    )
+    assert (cluster.address.decision.phase, cluster.world.holder()) == (Phase.MOVING, "n2")
     fault.clear()
     after_the_deadline(local)
     local.clear_records()
     local.deliver(cluster.claims("n2"))
     assert local.calls.made.count(ASSOCIATE) == 1
-    assert cluster.address.phase is Phase.SETTLED
-    assert cluster.address.association_id == cluster.moves()[-1].association_id
+    assert cluster.address.decision.phase is Phase.SETTLED
+    assert cluster.address.observed.association_id == cluster.moves()[-1].association_id
     assert moved_once_to(cluster, "n2", since)
 
 
@@ -187,8 +190,10 @@ def test_two_addresses_move_together_to_separate_private_ips(
 ) -> None:
     cluster = new_cluster(resources=("eip", "vip"))
 
-    def resource_states(state: str, for_ms: int = 0) -> dict[str, ResourceState]:
-        return {resource: ResourceState(state, for_ms) for resource in ("eip", "vip")}
+    def resource_states(state: str, for_ms: int = 0) -> dict[str, ResourceReport]:
+        return {
+            resource: ResourceReport(ResourceState(state), for_ms) for resource in ("eip", "vip")
+        }
 
     pending_claims = ("eip", "vip")
     local.deliver(
@@ -210,7 +215,7 @@ def test_two_addresses_move_together_to_separate_private_ips(
         (ASSOCIATE, private_ip) for private_ip in n2.private_ips
     ]
     assert [cluster.world.holder(resource) for resource in pending_claims] == ["n2", "n2"]
-    terms = [address.term for address in cluster.snapshot.addresses.values()]
+    terms = [address.decision.term for address in cluster.snapshot.addresses.values()]
     assert terms == [2, 2]
 
 
@@ -222,7 +227,10 @@ class ConflictingStore:
 
     def write(self, before: ClusterState, after: ClusterState, *args: Any, **kwargs: Any) -> Any:
         old, new = before.addresses["eip"], after.addresses["eip"]
-        is_shortened = old.phase is Phase.MOVING and new.deadline_ms < old.deadline_ms
+        is_shortened = (
+            old.decision.phase is Phase.MOVING
+            and new.decision.deadline_ms < old.decision.deadline_ms
+        )
         if is_shortened and not self.overtaken:
             self.overtaken = True
             self._store.write(before, before)
@@ -241,5 +249,5 @@ def test_throttled_move_gets_a_short_deadline_despite_a_concurrent_commit(
     claim = local.time_out_n1(cluster)
     replace(local.arbiter, store=store).on_report(claim, local.now_ms)
     assert store.overtaken
-    remaining_ms = cluster.address.deadline_ms - local.now_ms
+    remaining_ms = cluster.address.decision.deadline_ms - local.now_ms
     assert 0 < remaining_ms <= local.arbiter.policy.retry_delay_ms

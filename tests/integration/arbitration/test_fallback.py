@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 from eip_arbiter.arbitration.notifications import ADDRESS_MOVED, PROBLEM_OPENED, Notification
-from eip_arbiter.decision.models import Phase
 from eip_arbiter.text import format_time, format_timestamp
-from eip_contract.report import NodeReport, Suspect
+from eip_contract.address import Phase
+from eip_contract.report import NodeReport
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
@@ -57,7 +57,7 @@ class Web(LocalReconciler):
             "next_report_within_ms": 1_000 if alone else 10_000,
         }
         report = cluster.report(node, **(fields | changes))
-        return replace(report, suspects=(Suspect(peer, 20_000),) if alone else ())
+        return replace(report, suspects={peer: 20_000} if alone else {})
 
     def deliver(self, report: NodeReport, after_seconds: float = 0.2, delay_ms: int = 0) -> None:
         """Handle a report that was in transit for `delay_ms`."""
@@ -98,7 +98,7 @@ class Web(LocalReconciler):
 
     def assert_adopted_on_n2(self) -> None:
         address = self.cluster.address
-        assert (self.cluster.holder, address.rule, address.phase) == (
+        assert (self.cluster.holder, address.decision.rule, address.decision.phase) == (
             "n2",
             "fallback",
             Phase.SETTLED,
@@ -131,8 +131,8 @@ def test_move_is_adopted_once_and_announced_with_its_node_and_time(web: Web) -> 
     address = web.cluster.address
     actual = web.local.arbiter.providers[address.kind].locate(address.floating_ip)
     assert actual is not None
-    assert (address.term, address.association_id) == (2, actual.association_id)
-    assert address.fallback_moves == {n2: moved_at_ms}
+    assert (address.decision.term, address.observed.association_id) == (2, actual.association_id)
+    assert address.decision.fallback_moves == {n2: moved_at_ms}
     text = f"n2 moved the IP itself at {format_time(moved_at_ms)}"
     (entry,), (moved,) = web.list_history(), web.list_sent(ADDRESS_MOVED)
     assert text in entry["message"]
@@ -159,11 +159,13 @@ def test_ip_returns_to_the_old_holder_if_the_mover_has_stopped_the_service(web: 
     web.deliver(web.report("n2", "stopped"))
     assert [entry["kind"] for entry in web.list_history()] == ["update"]
     web.deliver(web.report("n1", "started"))
-    assert (web.cluster.world.holder(), web.cluster.address.rule) == ("n1", "drift")
+    assert (web.cluster.world.holder(), web.cluster.address.decision.rule) == ("n1", "drift")
     (moved,) = web.list_sent(ADDRESS_MOVED)
     assert moved.detail["from"]["node"] == "n2"
     web.run_once(1)
-    assert web.cluster.address.fallback_moves, "moves and the tag sync must keep the record"
+    assert web.cluster.address.decision.fallback_moves, (
+        "moves and the tag sync must keep the record"
+    )
 
 
 @pytest.mark.parametrize("first", ["n1", "n2"])
@@ -182,12 +184,12 @@ def test_unfinished_move_is_adopted_only_after_its_deadline(web: Web) -> None:
     web.deliver(web.report("n1", "stopped", for_ms=0))
     claim = web.report("n2", "started")
     web.local.run_and_crash(3, lambda: web.deliver(claim))
-    assert (web.cluster.holder, web.cluster.address.phase) == ("n2", Phase.MOVING)
+    assert (web.cluster.holder, web.cluster.address.decision.phase) == ("n2", Phase.MOVING)
     web.use_fallback("n2", outage_seconds=7)
     web.deliver(web.report("n2", "started"))
     assert web.list_history() == []
     web.deliver(web.report("n2", "started"), 3)
-    assert (len(web.list_history()), web.cluster.address.phase) == (1, Phase.SETTLED)
+    assert (len(web.list_history()), web.cluster.address.decision.phase) == (1, Phase.SETTLED)
 
 
 def test_move_is_adopted_once_a_lagging_lookup_shows_it(web: Web) -> None:
@@ -215,8 +217,8 @@ def test_removed_node_is_dropped_from_the_recorded_moves(web: Web) -> None:
     web.use_fallback("n2")
     web.deliver(web.report("n2", "started", alone=True))
     state, (n1, n2) = web.cluster.snapshot, map(web.cluster.instance, ("n1", "n2"))
-    assert state.without_nodes([n1]).addresses["eip"].fallback_moves.keys() == {n2}
-    assert state.without_nodes([n2]).addresses["eip"].fallback_moves == {}
+    assert state.without_nodes([n1]).addresses["eip"].decision.fallback_moves.keys() == {n2}
+    assert state.without_nodes([n2]).addresses["eip"].decision.fallback_moves == {}
 
 
 # Forged moves.
@@ -229,7 +231,7 @@ def test_forged_move_is_recorded_but_does_not_take_the_ip(web: Web, age_ms: int)
     for _ in range(9):
         web.deliver(web.report("n2", "started", alone=True), 0.9)
         web.deliver(web.report("n1", "started", alone=True), 0.9)
-    assert (web.cluster.world.holder(), web.cluster.address.term) == ("n1", 1)
+    assert (web.cluster.world.holder(), web.cluster.address.decision.term) == ("n1", 1)
     (entry,) = web.list_history()
     assert entry["message"].endswith("according to its report only")
     assert web.list_sent(ADDRESS_MOVED) == []
@@ -248,7 +250,7 @@ def test_move_of_an_unconfirmed_instance_is_ignored(cluster: Cluster, local: Loc
     local.settle_on_n1(cluster)
     cluster.world.associate("n2")
     local.deliver(cluster.stands_by("n2", fallback_moved_at_ms=local.now_ms), 20)
-    assert (cluster.holder, cluster.address.fallback_moves) == ("n1", {})
+    assert (cluster.holder, cluster.address.decision.fallback_moves) == ("n1", {})
 
 
 def test_holder_that_invents_moves_causes_only_one_email(web: Web) -> None:
@@ -324,7 +326,7 @@ def test_route_is_restored_if_its_mover_dies_before_it_reports(web: Web) -> None
     web.use_fallback("n2")
     for _ in range(7):
         web.deliver(web.report("n1", "started", alone=True), 2)
-    assert (web.cluster.world.holder(), web.cluster.address.phase) == ("n1", Phase.SETTLED)
+    assert (web.cluster.world.holder(), web.cluster.address.decision.phase) == ("n1", Phase.SETTLED)
 
 
 @pytest.mark.parametrize("web", ["route"], indirect=True)
@@ -367,7 +369,10 @@ def test_failover_after_the_return_does_not_wait_for_the_dead_holder(web: Web) -
     web.local.wait(40)
     for _ in range(4):
         web.deliver(web.report("n2", "started", alone=True), 1)
-    assert (web.cluster.world.holder(), web.cluster.address.rule) == ("n2", "active-node-silent")
+    assert (web.cluster.world.holder(), web.cluster.address.decision.rule) == (
+        "n2",
+        "active-node-silent",
+    )
 
 
 # Status.

@@ -10,10 +10,9 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_arbiter.decision.models import FailureKind, Phase
 from eip_arbiter.decision.steps import STUCK_MOVE_MS
 from eip_arbiter.ports import Ec2Error
-from eip_contract.state import ElasticIp
+from eip_contract.address import ElasticIp, FailureKind, Phase
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter, SimulatedCrash
@@ -85,7 +84,7 @@ def test_stuck_move_completes_after_one_minute_with_one_grant_and_one_event(
     assert outage.calls == ["move", "move"]
     outage.claim_after(10)
     assert outage.calls[2:] == ["disassociate", "move"]
-    assert (cluster.world.holder(), cluster.address.phase) == ("n2", Phase.SETTLED)
+    assert (cluster.world.holder(), cluster.address.decision.phase) == ("n2", Phase.SETTLED)
     reasons = [entry["rule"]["S"] for entry in cluster.history()]
     assert reasons == ["no-active-node", "active-node-silent", "move-delayed"]
     (event,) = outage.notifier.records
@@ -115,7 +114,7 @@ def test_failing_disassociation_alternates_with_moves_until_the_outage_ends(
     outage.disassociation_seconds = seconds
     outage.claim_after(0, STUCK_SECONDS, 0.25, 10, 0.25)
     assert outage.calls == ["move", "disassociate", "move", "disassociate", "move"]
-    assert not cluster.address.is_denied, "EC2 has not refused the new node"
+    assert not cluster.address.decision.is_denied, "EC2 has not refused the new node"
     outage.move_failure = None
     outage.claim_after(10, 0.25)
     assert cluster.world.holder() == "n2"
@@ -136,7 +135,7 @@ def test_move_completes_if_the_response_of_the_disassociation_is_lost(
 ) -> None:
     cluster.aws.faults.set("lost_reply", principal="local", operation="DisassociateAddress")
     outage.claim_after(0, STUCK_SECONDS)
-    assert (cluster.world.holder(), cluster.address.phase) == ("n2", Phase.SETTLED)
+    assert (cluster.world.holder(), cluster.address.decision.phase) == ("n2", Phase.SETTLED)
 
 
 @pytest.mark.parametrize(
@@ -159,7 +158,7 @@ def test_server_error_is_not_a_denial(cluster: Cluster, local: LocalArbiter, cod
     local.settle_on_n1(cluster)
     cluster.aws.faults.set("error", operation="AssociateAddress", code=code, status=503)
     local.deliver(local.time_out_n1(cluster))
-    assert cluster.address.failure in (FailureKind.UNKNOWN, FailureKind.REJECTED)
+    assert cluster.address.decision.failure in (FailureKind.UNKNOWN, FailureKind.REJECTED)
 
 
 def test_ip_is_not_disassociated_if_a_failed_call_has_moved_it(
@@ -168,7 +167,7 @@ def test_ip_is_not_disassociated_if_a_failed_call_has_moved_it(
     outage.claim_after(0)
     cluster.world.associate("n2")
     outage.claim_after(STUCK_SECONDS)
-    assert (outage.calls, cluster.address.phase) == (["move"], Phase.SETTLED)
+    assert (outage.calls, cluster.address.decision.phase) == (["move"], Phase.SETTLED)
 
 
 @pytest.mark.parametrize("evidence", ["own report", "membership"])

@@ -45,7 +45,7 @@ class TestAddressDiscoveredOnNode:
         report_start(cluster, seconds=11)
         local.deliver(cluster.runs("n1", for_ms=0))
         assert (cluster.holder, len(cluster.moves())) == ("n1", 1)
-        assert not cluster.address.discovered_at_ms
+        assert not cluster.address.observed.discovered_at_ms
 
     def test_address_moves_immediately_if_that_node_is_a_standby_node(
         self, cluster: Cluster, local: LocalArbiter
@@ -134,7 +134,9 @@ class TestAttackerWithTagPermissions:
     def test_claim_is_granted_after_the_address_is_disassociated(
         self, blocked_cluster: Cluster, local: LocalArbiter
     ) -> None:
-        local.ec2.disassociate_address(AssociationId=blocked_cluster.address.association_id)
+        local.ec2.disassociate_address(
+            AssociationId=blocked_cluster.address.observed.association_id
+        )
         LocalReconciler(local, blocked_cluster).run_once()
         report_start(blocked_cluster)
         assert blocked_cluster.world.holder() == "n2"
@@ -147,7 +149,10 @@ class TestAttackerWithTagPermissions:
             local.request_failover(blocked_cluster)
         local.request_failover(blocked_cluster, force=True)
         report_start(blocked_cluster)
-        assert (blocked_cluster.world.holder(), blocked_cluster.address.is_foreign) == ("n2", False)
+        assert (blocked_cluster.world.holder(), blocked_cluster.address.observed.is_foreign) == (
+            "n2",
+            False,
+        )
 
 
 class TestTwoStacks:

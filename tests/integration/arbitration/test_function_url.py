@@ -8,14 +8,16 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_agent.arbiter import AwsArbiterClient, _parse_status
+from eip_agent.arbiter_client import AwsArbiterClient, _parse_state
 from eip_agent.aws.client import FUNCTION_TIMEOUT_SECONDS, AwsClock, Credentials, ServiceClient
 from eip_agent.aws.http import AwsError
 from eip_agent.aws.imds import Identity
 from eip_agent.config import Settings
 from eip_arbiter.arbitration.handler import ArbitrationHandler
+from eip_contract.address import Ec2Observation, Phase
 from eip_contract.report import SCHEMA_VERSION, NodeReport
-from eip_contract.state import ClusterStatus, read_status
+from eip_contract.state import ClusterState
+from eip_contract.state_item import parse_state_item
 
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import lines, metrics
@@ -44,7 +46,7 @@ def call_url(cluster: Cluster, body: Mapping[str, Any], principal: str) -> dict[
     return endpoint.call("", body)
 
 
-def send_report(cluster: Cluster, report: NodeReport) -> ClusterStatus:
+def send_report(cluster: Cluster, report: NodeReport) -> ClusterState:
     """Send a report as the agent does, and return the cluster status from the response."""
     node = next(n for n in cluster.world.nodes.values() if n.instance_id == report.instance_id)
     aws = cluster.aws
@@ -57,6 +59,14 @@ def send_report(cluster: Cluster, report: NodeReport) -> ClusterStatus:
     return status
 
 
+def read_expected_response(cluster: Cluster) -> ClusterState:
+    """Return the stored state, without the parts that only the arbiter uses."""
+    state = parse_state_item(cluster.id, cluster.item())
+    nodes = {id_: replace(node, challenge_since_ms=None) for id_, node in state.nodes.items()}
+    address = state.addresses["eip"].with_decision(rule="", changed_at_ms=0, deadline_ms=0)
+    return replace(state, nodes=nodes).with_addresses(replace(address, observed=Ec2Observation()))
+
+
 def last_invocation(cluster: Cluster) -> Invocation:
     return cluster.aws.functions.invocations[-1]
 
@@ -64,17 +74,17 @@ def last_invocation(cluster: Cluster) -> Invocation:
 def test_response_contains_the_stored_state(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     status = send_report(cluster, cluster.stands_by("n2"))
-    assert status == read_status(cluster.item())
-    assert status.addresses["eip"].holder == cluster.instance("n1")
+    assert status == read_expected_response(cluster)
+    assert status.addresses["eip"].decision.holder == cluster.instance("n1")
 
 
 def test_response_contains_the_members_and_the_recorded_fallback_move(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     n1, n2 = cluster.instance("n1"), cluster.instance("n2")
     status = send_report(cluster, cluster.runs("n1", peers=(n2,), fallback_moved_at_ms=1_000))
-    assert set(status.members) == {n1, n2}
-    assert status.addresses["eip"].fallback_moves == {n1: 1_000}
-    assert status == read_status(cluster.item())
+    assert set(status.membership.members) == {n1, n2}
+    assert status.addresses["eip"].decision.fallback_moves == {n1: 1_000}
+    assert status == read_expected_response(cluster)
 
 
 def test_response_to_a_claim_contains_the_grant_while_eventbridge_is_down(cluster: Cluster) -> None:
@@ -82,7 +92,10 @@ def test_response_to_a_claim_contains_the_grant_while_eventbridge_is_down(cluste
     cluster.aws.faults.set("blackhole", service="events")
     send_report(cluster, cluster.report("n1", for_ms=0))
     address = send_report(cluster, cluster.claims("n2", lost=())).addresses["eip"]
-    assert (address.holder, address.phase) == (cluster.instance("n2"), "settled")
+    assert (address.decision.holder, address.decision.phase) == (
+        cluster.instance("n2"),
+        Phase.SETTLED,
+    )
     assert cluster.world.holder() == "n2"
 
 
@@ -96,7 +109,10 @@ def test_agent_waits_for_the_response_as_long_as_the_function_may_run(
     cluster.settle_on_n1()
     cluster.aws.faults.set("slow", operation="AssociateAddress", seconds=2)
     send_report(cluster, cluster.report("n1", for_ms=0))
-    assert send_report(cluster, cluster.claims("n2", lost=())).addresses["eip"].phase == "settled"
+    assert (
+        send_report(cluster, cluster.claims("n2", lost=())).addresses["eip"].decision.phase
+        == Phase.SETTLED
+    )
 
 
 def test_duplicate_of_an_eventbridge_report_also_gets_the_state(cluster: Cluster) -> None:
@@ -104,7 +120,7 @@ def test_duplicate_of_an_eventbridge_report_also_gets_the_state(cluster: Cluster
     report = cluster.stands_by("n2")
     cluster.send(report)
     before = cluster.table()
-    assert send_report(cluster, report) == read_status(cluster.item())
+    assert send_report(cluster, report) == read_expected_response(cluster)
     assert cluster.table() == before
     (entry,) = lines(last_invocation(cluster))
     assert (entry["level"], entry["reason"]) == ("INFO", "duplicate")
@@ -150,7 +166,7 @@ def test_stale_report_is_rejected_as_superseded(cluster: Cluster) -> None:
 
 
 def test_agent_reads_no_status_from_an_empty_response() -> None:
-    assert _parse_status({}) is None
+    assert _parse_state("web", {}) is None
 
 
 def test_flood_is_rejected_without_an_aws_call(cluster: Cluster, local: LocalArbiter) -> None:

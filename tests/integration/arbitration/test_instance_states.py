@@ -43,7 +43,7 @@ def test_claimant_gets_the_address_immediately_when_the_holder_instance_stops(
     invocations = change_instance_state(cluster, "n1", *states)
     assert [invocation.error for invocation in invocations] == [None, None]
     assert cluster.world.holder() == cluster.holder == "n2"
-    assert (cluster.address.rule, cluster.address.term) == ("instance-stopped", 2)
+    assert (cluster.address.decision.rule, cluster.address.decision.term) == ("instance-stopped", 2)
     assert [call.operation for call in cluster.calls(since, "Arbitration")].count(
         "AssociateAddress"
     ) == 1
@@ -78,7 +78,7 @@ def test_delayed_state_event_applies_if_the_node_has_not_reported_since(
     local.wait(60 * minutes)
     local.arbiter.on_instance_state(cluster.instance("n1"), "stopping", event_at_ms)
     local.deliver(cluster.claims("n2"))
-    assert (cluster.holder, cluster.address.rule) == ("n2", "instance-stopped")
+    assert (cluster.holder, cluster.address.decision.rule) == ("n2", "instance-stopped")
 
 
 def test_delayed_state_event_is_ignored_if_the_node_kept_reporting(
@@ -185,4 +185,4 @@ def test_terminated_holder_is_not_removed_while_it_has_the_address(
     local.deliver(replace(cluster.stands_by("n3"), node_name="n1"))
     assert cluster.instance("n1") in cluster.snapshot.nodes
     local.deliver(replace(cluster.claims("n3"), node_name="n1"))
-    assert (cluster.world.holder(), cluster.address.rule) == ("n3", "instance-stopped")
+    assert (cluster.world.holder(), cluster.address.decision.rule) == ("n3", "instance-stopped")

@@ -8,10 +8,11 @@ from typing import Any
 import pytest
 from eip_arbiter.aws.ec2 import ElasticIpProvider
 from eip_arbiter.aws.tags import validate_address_tags, validate_instance_tags
-from eip_arbiter.decision.models import Node
 from eip_arbiter.ports import TAG_CLUSTER
+from eip_contract.address import ElasticIp
 from eip_contract.report import ReportRejected
-from eip_contract.state import STATE_SORT_KEY, ElasticIp, cluster_partition_key, read_status
+from eip_contract.state import Node
+from eip_contract.state_item import STATE_SORT_KEY, cluster_partition_key, parse_state_item
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
@@ -164,9 +165,9 @@ class TestNodeTags:
             TableName=cluster.table_name,
             Key={"pk": {"S": cluster_partition_key(cluster.id)}, "sk": {"S": STATE_SORT_KEY}},
         )["Item"]
-        assert expected in read_status(item).nodes[before.instance_id].tag_errors, (
-            "The agent must be able to read the error"
-        )
+        assert (
+            expected in parse_state_item(cluster.id, item).nodes[before.instance_id].tag_errors
+        ), "The agent must be able to read the error"
         ec2.delete_tags(Resources=[before.instance_id], Tags=[{"Key": "eip-arbiter:interface"}])
         local_reconciler.run_once(1)
         assert node(cluster, "n2").tag_errors == ""

@@ -6,8 +6,8 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_contract.report import NodeReport
-from eip_contract.service import ServiceInstance, ServiceStatus
+from eip_contract.report import NodeReport, NodeState
+from eip_contract.service import ServiceInstance, ServiceReport, ServiceState
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
@@ -15,7 +15,7 @@ from tests.support.local_reconciler import LocalReconciler
 
 
 def with_maintenance_mode(report: NodeReport) -> NodeReport:
-    return replace(report, pacemaker=replace(report.pacemaker, state="maintenance"))
+    return replace(report, pacemaker_state=NodeState.MAINTENANCE)
 
 
 def test_manually_moved_ip_stays_until_maintenance_ends_and_is_not_down(
@@ -36,7 +36,9 @@ def test_manually_moved_ip_stays_until_maintenance_ends_and_is_not_down(
 def report_unmanaged_on_n1(cluster: Cluster, node: str, **changes: Any) -> NodeReport:
     """Return a report in maintenance mode that still shows the service on n1."""
     report = cluster.report(node, state="started" if node == "n1" else "stopped", **changes)
-    service = ServiceStatus((ServiceInstance("n1"),), ("n1",), is_unmanaged=True)
+    service = ServiceReport(
+        (ServiceInstance("n1", ServiceState.RUNNING),), ("n1",), is_unmanaged=True
+    )
     resources = {"eip": replace(report.resources["eip"], service=service)}
     return with_maintenance_mode(replace(report, resources=resources))
 
@@ -55,7 +57,7 @@ def test_manually_moved_ip_stays_if_the_old_node_cannot_read_pacemaker(
     cluster, local = local_reconciler.cluster, local_reconciler.local
     move_manually_to_n2(cluster, local)
     report = cluster.report("n1", state="unknown", public_ips=())
-    local.deliver(replace(report, pacemaker=replace(report.pacemaker, state="unknown")))
+    local.deliver(replace(report, pacemaker_state=NodeState.UNKNOWN))
     local.deliver(report_unmanaged_on_n1(cluster, "n2"), after_seconds=3)
     assert cluster.world.holder() == "n2"
 

@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_contract.report import ResourceState
+from eip_contract.report import ResourceReport, ResourceState
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
@@ -30,7 +30,7 @@ def cluster(new_cluster: Callable[..., Cluster], local: LocalArbiter) -> Cluster
 def n3_claims(cluster: Cluster, local: LocalArbiter, seconds: int, **overrides: Any) -> None:
     """Send one claim per second from n3, which acts as a clone of n2 that cannot reach n1."""
     for second in range(seconds):
-        resources = {"eip": ResourceState("starting", 1000 * second)}
+        resources = {"eip": ResourceReport(ResourceState.STARTING, 1000 * second)}
         report = cluster.claims("n3", resources=resources, corosync_cluster="drill", **overrides)
         local.deliver(replace(report, node_name="n2"), after_seconds=1)
 
@@ -48,7 +48,7 @@ def test_unverified_instance_is_refused_and_the_standby_node_gets_the_address(
     if n1 == "is terminated":
         terminate(cluster, local, "n1")
     n3_claims(cluster, local, 14)
-    assert cluster.address.term == 1
+    assert cluster.address.decision.term == 1
     assert cluster.instance("n3") not in cluster.snapshot.verified_nodes
     for second in range(5):
         local.deliver(cluster.claims("n2", for_ms=1000 * second), after_seconds=1)
@@ -150,7 +150,7 @@ def test_unconfirmed_node_is_refused_while_a_standby_node_has_not_seen_it(
     doctor = local.call_api({"action": "doctor", "cluster": cluster.id})
     assert "no member has confirmed that" in str(doctor["problems"])
     local.deliver(cluster.claims("n2", lost=()))
-    assert (cluster.world.holder(), cluster.address.term) == ("n2", 2)
+    assert (cluster.world.holder(), cluster.address.decision.term) == ("n2", 2)
 
 
 def test_renamed_member_takes_over(cluster: Cluster, local: LocalArbiter) -> None:
@@ -247,7 +247,7 @@ def test_removed_node_that_remembers_its_peers_does_not_get_the_address(
         terminate(cluster, local, node)
     local.wait(600)
     n3_claims(cluster, local, 14, peers=(cluster.instance("n1"), cluster.instance("n2")))
-    assert cluster.address.term == 1
+    assert cluster.address.decision.term == 1
     assert n3 not in cluster.snapshot.verified_nodes
 
 
@@ -260,7 +260,7 @@ def test_removed_node_is_admitted_only_when_a_member_currently_sees_it(
     local.deliver(cluster.runs("n1", peers=(n3,), absent_peers=(n3,)))
     # n3 is in Corosync's membership, but not in Pacemaker's.
     report = cluster.runs("n1", peers=(n3,))
-    local.deliver(replace(report, pacemaker=replace(report.pacemaker, members=("n1", "n2"))))
+    local.deliver(replace(report, members=("n1", "n2")))
     assert n3 not in cluster.snapshot.verified_nodes
     assert f"{n3} was removed from" in local.query("doctor", cluster)["message"]
     local.deliver(cluster.runs("n1", peers=(n3,)))

@@ -6,6 +6,7 @@ from dataclasses import replace
 from unittest.mock import Mock
 
 import pytest
+from eip_contract.report import NodeState
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
@@ -28,7 +29,7 @@ def test_move_names_what_the_old_node_has_reported(
     local.arbiter = replace(local.arbiter, notifier=notifier)
 
     release = cluster.report("n1", failed_resource=failed_resource)
-    local.deliver(replace(release, pacemaker=replace(release.pacemaker, state=node_state)))
+    local.deliver(replace(release, pacemaker_state=NodeState(node_state)))
     local.deliver(cluster.claims("n2", lost=()))
 
     assert reason in notifier.enqueue.call_args.args[0].detail["details"]

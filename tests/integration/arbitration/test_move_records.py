@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from eip_arbiter.arbitration.notifications import ADDRESS_MOVED
-from eip_arbiter.decision.models import Phase
+from eip_contract.address import Phase
 
 from tests.integration.arbitration.test_fallback import Web, both_kinds, web
 
@@ -33,7 +33,7 @@ def report_until_settled(web: Web, active: str, first: str) -> None:
         web.deliver(web.report(node, "started" if node == active else "stopped"))
         web.local.wait(4)
     assert web.cluster.holder == web.cluster.world.holder() == active
-    assert web.cluster.address.phase is Phase.SETTLED
+    assert web.cluster.address.decision.phase is Phase.SETTLED
 
 
 @both_kinds

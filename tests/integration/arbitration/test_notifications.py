@@ -10,7 +10,7 @@ from typing import Any
 import jsonschema
 import pytest
 from eip_arbiter.arbitration.notifications import SOURCE
-from eip_contract.report import DETAIL_TYPE, ResourceState
+from eip_contract.report import DETAIL_TYPE, ResourceReport, ResourceState
 
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import lines, metrics
@@ -80,7 +80,7 @@ def test_no_move_is_published_if_the_holder_wrongly_reports_a_missing_address(
     publishing_arbiter.settle_on_n1(cluster)
     for _ in range(4):
         publishing_arbiter.deliver(cluster.runs("n1", public_ips=()), after_seconds=20)
-    assert (cluster.address.term, cluster.world.holder()) == (1, "n1")
+    assert (cluster.address.decision.term, cluster.world.holder()) == (1, "n1")
     assert published_details(bus, cluster) == []
     assert "Moves" not in publishing_arbiter.telemetry.get_labels("count")
 
@@ -106,7 +106,7 @@ class TestEventBusUnavailable:
         cluster.send(cluster.report("n1"))
         granted = cluster.send(cluster.claims("n2", lost=()))
         assert (granted.error, cluster.world.holder()) == (None, "n2")
-        assert cluster.address.phase.value == "settled"
+        assert cluster.address.decision.phase.value == "settled"
         assert published_details(bus, cluster) == []
         (entry,) = lines(granted, "ERROR")
         assert entry["message"] == "Notification was not sent"
@@ -150,7 +150,7 @@ def test_simultaneous_moves_are_published_after_both_have_settled(
 ) -> None:
     cluster = new_cluster(resources=("eip", "vip"))
     overrides = {
-        "resources": {name: ResourceState("started", 0) for name in ("eip", "vip")},
+        "resources": {name: ResourceReport(ResourceState.STARTED, 0) for name in ("eip", "vip")},
         "pending_claims": ("eip", "vip"),
     }
     since = aws.journal.now()

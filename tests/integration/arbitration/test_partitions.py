@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from eip_arbiter.decision.models import Phase
-from eip_contract.report import NodeReport, Suspect
+from eip_contract.address import Location, Phase
+from eip_contract.report import FencingState, NodeReport
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
@@ -31,8 +31,8 @@ def runs_alone(cluster: Cluster, node: str, fencing: str = "") -> NodeReport:
         public_ips=(cluster.public_ip,) if node == cluster.world.holder() else (),
         next_report_within_ms=1_000,
     )
-    states = {peer: fencing} if fencing else {}
-    return replace(report, suspects=(Suspect(peer, 60_000),), fencing=states)
+    states = {peer: FencingState(fencing)} if fencing else {}
+    return replace(report, suspects={peer: 60_000}, fencing=states)
 
 
 def run_partition(cluster: Cluster, seconds: int, n1_shows: str = "", n2_shows: str = "") -> None:
@@ -43,15 +43,19 @@ def run_partition(cluster: Cluster, seconds: int, n1_shows: str = "", n2_shows: 
 
 
 def test_fenced_holder_loses_the_ip_and_does_not_get_it_back(cluster: Cluster) -> None:
-    run_partition(cluster, 4, n1_shows="failed", n2_shows="down")
-    run_partition(cluster, 4, n1_shows="down", n2_shows="down")
+    run_partition(cluster, 4, n1_shows="failed", n2_shows="clean")
+    run_partition(cluster, 4, n1_shows="clean", n2_shows="clean")
     address = cluster.address
-    assert (cluster.world.holder(), address.term, address.rule) == ("n2", 2, "fenced")
+    assert (cluster.world.holder(), address.decision.term, address.decision.rule) == (
+        "n2",
+        2,
+        "fenced",
+    )
 
 
 def test_mutual_fencing_does_not_move_the_ip(cluster: Cluster) -> None:
-    run_partition(cluster, 5, n1_shows="down", n2_shows="down")
-    assert cluster.address.term == 1
+    run_partition(cluster, 5, n1_shows="clean", n2_shows="clean")
+    assert cluster.address.decision.term == 1
 
 
 @pytest.mark.parametrize("outage_seconds", [2.5, 12, 60])
@@ -65,7 +69,7 @@ def test_outage_of_the_arbiter_does_not_count_as_silence(
     for _ in range(4):  # The claimant reports more often, so its reports arrive first.
         local.deliver(runs_alone(cluster, "n2"), 0.5)
     run_partition(cluster, 1)
-    assert cluster.address.term == 1
+    assert cluster.address.decision.term == 1
 
 
 def test_holder_survives_a_second_outage_if_it_has_reported_in_between(
@@ -75,7 +79,7 @@ def test_holder_survives_a_second_outage_if_it_has_reported_in_between(
         run_partition(cluster, 1)
         local.wait(12)
     run_partition(cluster, 1)
-    assert cluster.address.term == 1
+    assert cluster.address.decision.term == 1
 
 
 def test_backlog_of_delayed_reports_does_not_count_as_silence(
@@ -89,7 +93,7 @@ def test_backlog_of_delayed_reports_does_not_count_as_silence(
         local.wait(0.5)
         local.arbiter.on_report(runs_alone(cluster, node), began_at_ms + 1_000 * second)
     run_partition(cluster, 1)
-    assert cluster.address.term == 1
+    assert cluster.address.decision.term == 1
 
 
 @pytest.mark.parametrize("interval_seconds", [1, 2.5, 4])
@@ -112,8 +116,12 @@ def test_ip_that_was_moved_to_the_claimant_is_adopted_without_another_move(
     local.clear_records()
     run_partition(cluster, 2)
     address = cluster.address
-    assert (cluster.holder, address.rule, address.phase) == ("n2", "already-moved", Phase.SETTLED)
-    assert address.interface_id == cluster.world.nodes["n2"].interface_id
+    assert (cluster.holder, address.decision.rule, address.decision.phase) == (
+        "n2",
+        "already-moved",
+        Phase.SETTLED,
+    )
+    assert address.observed.location == Location(cluster.world.nodes["n2"].interface_id)
     assert ASSOCIATE not in local.calls.made
 
 
@@ -129,9 +137,9 @@ def test_split_brain_has_one_history_entry_for_its_beginning_and_one_for_its_end
     cluster: Cluster, local: LocalArbiter
 ) -> None:
     run_partition(cluster, 3)
-    assert cluster.address.split_brain_claimant == cluster.instance("n2")
+    assert cluster.address.decision.split_brain_claimant == cluster.instance("n2")
     local.deliver(cluster.stands_by("n2"))
-    assert cluster.address.split_brain_claimant is None
+    assert cluster.address.decision.split_brain_claimant is None
     assert [entry["rule"]["S"] for entry in cluster.history("update")] == [
         "split-brain",
         "split-brain-ended",

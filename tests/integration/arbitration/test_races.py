@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 from eip_arbiter.arbitration.arbiter import Arbiter
-from eip_arbiter.decision.models import ClusterState, Phase
 from eip_arbiter.ports import Committed
-from eip_contract.state import ElasticIp
+from eip_contract.address import ElasticIp, Phase
+from eip_contract.state import ClusterState
 
 from tests.support.cluster_driver import Cluster
 from tests.support.fake_telemetry import FakeTelemetry
@@ -64,7 +64,7 @@ def assert_one_grant(cluster: Cluster, telemetries: list[FakeTelemetry], since: 
     assert [telemetry.get_labels("count") for telemetry in winners] == [["MoveTime", "Moves"]]
     calls = cluster.aws.journal.calls(since=since, service="ec2")
     assert [call.operation for call in calls] == ["AssociateAddress"]
-    assert (cluster.address.term, cluster.address.phase) == (2, Phase.SETTLED)
+    assert (cluster.address.decision.term, cluster.address.decision.phase) == (2, Phase.SETTLED)
     assert cluster.granted_terms() == [1, 2]
     assert cluster.world.holder() == cluster.holder
 
@@ -126,7 +126,7 @@ def test_unfinished_move_is_retried_by_only_one_arbiter(
     calls = [call.operation for call in aws.journal.calls(since=since, service="ec2")]
     assert calls == ["AssociateAddress"]
     assert cluster.granted_terms() == [1, 2]
-    assert (cluster.address.term, cluster.world.holder()) == (2, "n2")
+    assert (cluster.address.decision.term, cluster.world.holder()) == (2, "n2")
 
 
 def test_concurrent_lambda_invocations_with_claims_make_one_move(
@@ -153,7 +153,7 @@ def test_grant_is_superseded_by_a_newer_report_of_the_holder(
     since = aws.journal.now()
     local.arbiter.reconcile(stale_state)
     assert cluster.moves(since) == []
-    assert (cluster.holder, cluster.address.term) == ("n1", 1)
+    assert (cluster.holder, cluster.address.decision.term) == ("n1", 1)
 
 
 def test_grant_is_superseded_by_a_newer_report_of_the_claimant(
@@ -218,7 +218,7 @@ def move_back_to_n1(local: LocalArbiter, cluster: Cluster) -> None:
     local.deliver(cluster.stands_by("n2"))
     local.wait(local.arbiter.policy.move_timeout_ms / 1000)
     local.deliver(cluster.claims("n1", lost=()))
-    assert (cluster.holder, cluster.address.phase) == ("n1", Phase.SETTLED)
+    assert (cluster.holder, cluster.address.decision.phase) == ("n1", Phase.SETTLED)
 
 
 @pytest.mark.parametrize("is_superseded", [False, True])
@@ -243,7 +243,7 @@ def test_denial_is_stored_after_a_write_conflict_unless_the_move_was_superseded(
     assert "MoveFailed" in local.telemetry.get_labels("count")
     address = cluster.address
     expected = ("n1", 3, False) if is_superseded else ("n2", 2, True)
-    assert (cluster.holder, address.term, address.is_denied) == expected
+    assert (cluster.holder, address.decision.term, address.decision.is_denied) == expected
 
 
 class TestChangeBetweenGrantAndConfirmation:
@@ -266,11 +266,11 @@ class TestChangeBetweenGrantAndConfirmation:
 
         self.fail_over(local, cluster, during_move=request_n2)
         address = cluster.address
-        assert (address.phase, address.term) == (Phase.SETTLED, 2)
-        assert address.request is not None
-        assert address.request.target == cluster.instance("n2")
-        local.deliver(cluster.completes("n2", address.request.id))
-        assert cluster.address.request is None
+        assert (address.decision.phase, address.decision.term) == (Phase.SETTLED, 2)
+        assert address.decision.request is not None
+        assert address.decision.request.target == cluster.instance("n2")
+        local.deliver(cluster.completes("n2", address.decision.request.id))
+        assert cluster.address.decision.request is None
 
     def test_move_to_another_node_is_not_undone_by_the_older_confirmation(
         self, cluster: Cluster, local: LocalArbiter
@@ -279,8 +279,8 @@ class TestChangeBetweenGrantAndConfirmation:
         assert "Result of an EC2 call discarded" in str(local.telemetry)
         address = cluster.address
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
-        assert (address.phase, address.term) == (Phase.SETTLED, 3)
-        assert address.association_id == cluster.moves()[-1].association_id
+        assert (address.decision.phase, address.decision.term) == (Phase.SETTLED, 3)
+        assert address.observed.association_id == cluster.moves()[-1].association_id
 
 
 def test_node_that_loses_its_tag_during_a_move_stays_until_the_move_settles(
@@ -300,9 +300,9 @@ def test_node_that_loses_its_tag_during_a_move_stays_until_the_move_settles(
     provider = InterceptingProvider(local, retag_n2, slow=True)
     replace(local.arbiter, providers={ElasticIp.kind: provider}).on_report(claim, local.now_ms)
     assert holders == ["n2"]
-    assert (cluster.address.term, cluster.address.phase) == (2, Phase.SETTLED)
+    assert (cluster.address.decision.term, cluster.address.decision.phase) == (2, Phase.SETTLED)
     local.deliver(cluster.claims("n2", incarnation=3), after_seconds=60)
-    assert cluster.address.holder is None
+    assert cluster.address.decision.holder is None
     assert cluster.instance("n2") not in cluster.snapshot.nodes
 
 
@@ -325,4 +325,4 @@ def test_holder_report_restores_the_address_after_a_late_call(
         aws.faults.set("lost_reply", principal="local", operation="DescribeAddresses")
     local.wait(local.arbiter.policy.drift_grace_ms / 1000)
     local.deliver(cluster.runs("n1", public_ips=()))
-    assert (cluster.world.holder(), cluster.address.rule) == ("n1", "drift")
+    assert (cluster.world.holder(), cluster.address.decision.rule) == ("n1", "drift")

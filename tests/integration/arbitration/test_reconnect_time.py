@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from eip_contract.report import Suspect
-
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
 
@@ -19,7 +17,7 @@ def count_seconds_until_n1_has_ip(
             return seconds
         age_ms = partition_age_ms + 1_000 * seconds
         claim = cluster.claims("n1", state="started", lost=("n2",), for_ms=age_ms)
-        local.deliver(replace(claim, suspects=(Suspect("n2", age_ms),)), after_seconds=1)
+        local.deliver(replace(claim, suspects={"n2": age_ms}), after_seconds=1)
     raise AssertionError("n1 did not get the IP")
 
 

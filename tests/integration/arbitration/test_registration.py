@@ -10,15 +10,11 @@ import pytest
 from eip_arbiter.api.requests import RefusedError
 from eip_arbiter.arbitration.discovery import list_removable_nodes
 from eip_arbiter.aws.ec2 import Ec2
-from eip_arbiter.decision.models import (
-    ClusterState,
-    FailoverRequest,
-    InstanceStateEvent,
-    Phase,
-)
 from eip_arbiter.ports import Committed
+from eip_contract.address import FailoverRequest, Phase
 from eip_contract.report import ReportRejected
-from eip_contract.state import STATE_SORT_KEY, cluster_partition_key, read_status
+from eip_contract.state import ClusterState, InstanceStateEvent
+from eip_contract.state_item import STATE_SORT_KEY, cluster_partition_key, parse_state_item
 
 from tests.support import builders
 from tests.support.cluster_driver import Cluster
@@ -93,7 +89,9 @@ class TestNodeWithItsOwnElasticIp:
             TableName=cluster.table_name,
             Key={"pk": {"S": cluster_partition_key(cluster.id)}, "sk": {"S": STATE_SORT_KEY}},
         )["Item"]
-        endangered = {i: node.endangered_ip for i, node in read_status(item).nodes.items()}
+        state = parse_state_item(cluster.id, item)
+        floating_ip = state.addresses["eip"].floating_ip
+        endangered = {i: node.displaced_elastic_ip(floating_ip) for i, node in state.nodes.items()}
         assert {i: ip for i, ip in endangered.items() if ip} == {cluster.instance("n2"): own}, (
             "the agent can read the IP from the state item"
         )
@@ -221,7 +219,11 @@ def test_untagged_holder_keeps_its_address(
     untag(aws, cluster.instance("n1"))
     local.deliver(cluster.runs("n1", incarnation=2))
     local.deliver(cluster.claims("n2", lost=()))
-    assert (cluster.holder, cluster.world.holder(), cluster.address.term) == ("n1", "n1", 1)
+    assert (cluster.holder, cluster.world.holder(), cluster.address.decision.term) == (
+        "n1",
+        "n1",
+        1,
+    )
 
 
 def test_retagged_node_leaves_its_old_cluster_on_its_first_report_to_the_new_one(
@@ -350,7 +352,7 @@ def test_another_node_can_claim_the_address_after_a_failed_move_times_out(
     refused = aws.faults.set("error", principal="local", operation="AssociateAddress", status=500)
     local.deliver(cluster.stands_by("n1", for_ms=0))
     local.deliver(cluster.claims("n2", lost=()))
-    assert (cluster.holder, cluster.address.phase) == ("n2", Phase.MOVING)
+    assert (cluster.holder, cluster.address.decision.phase) == ("n2", Phase.MOVING)
     refused.clear()
     local.deliver(cluster.stands_by("n2", for_ms=0), after_seconds=1)
     local.deliver(cluster.claims("n1", lost=()), after_seconds=1)

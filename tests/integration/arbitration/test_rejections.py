@@ -13,10 +13,10 @@ import pytest
 from tests import ROOT
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import lines, metrics
+from tests.support.report_mutations import REJECTED, Mutation
 from tools.lab.emulator.runtime import Invocation
 from tools.lab.emulator.world import CLUSTER_TAG
 
-REJECTED = sorted((ROOT / "events" / "rejected").glob("*.json"))
 ACCEPTED = sorted((ROOT / "events" / "accepted").glob("*.json"))
 
 
@@ -59,22 +59,24 @@ def assert_rejected(invocation: Invocation, reason: str) -> str:
 
 
 def load_sample(cluster: Cluster, path: Path) -> Any:
-    """Load a sample event with this cluster's IDs, so that only its intended defect remains."""
-    text = path.read_text()
+    return adapt_sample(cluster, path.read_text())
+
+
+def adapt_sample(cluster: Cluster, text: str) -> Any:
+    """Parse a sample event with this cluster's IDs, so that only its intended defect remains."""
     for node, sample in (("n1", "i-0aaaaaaaaaaaaaaa1"), ("n2", "i-0bbbbbbbbbbbbbbb2")):
         text = text.replace(sample, cluster.instance(node))
     return json.loads(text.replace('"cluster_id": "web"', f'"cluster_id": "{cluster.id}"'))
 
 
-@pytest.mark.parametrize("path", REJECTED, ids=lambda path: path.stem)
+@pytest.mark.parametrize("mutation", REJECTED, ids=str)
 @pytest.mark.usefixtures("no_changes")
-def test_rejected_sample_changes_nothing(shared_cluster: Cluster, path: Path) -> None:
-    sample = load_sample(shared_cluster, path)
-    event = sample["event"] | {"id": f"sample {path.stem}"}
+def test_rejected_event_changes_nothing(shared_cluster: Cluster, mutation: Mutation) -> None:
+    event = adapt_sample(shared_cluster, json.dumps(mutation.apply())) | {"id": str(mutation)}
     # Invoke the function as EventBridge would. The bus itself would not deliver all the samples.
     shared_cluster.aws.functions.invoke_async("Arbitration", json.dumps(event).encode())
     (invocation,) = shared_cluster.invocations.of_event(event["id"])
-    assert_rejected(invocation, sample["reason"])
+    assert_rejected(invocation, mutation.result)
 
 
 @pytest.mark.parametrize("path", ACCEPTED, ids=lambda path: path.stem)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from eip_arbiter.decision.models import Phase
+from eip_contract.address import Phase
 from eip_contract.report import NodeReport, ReportRejected
 
 from tests.support.cluster_driver import Cluster
@@ -82,7 +82,7 @@ def test_address_moves_once_when_reports_are_delayed_by_up_to_20_seconds(
         local.deliver(cluster.claims("n2"), after_seconds=1)
     local.deliver(cluster.runs("n2", lost=("n1",)), after_seconds=10)
     assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")
-    assert (cluster.address.phase, cluster.address.term) == (Phase.SETTLED, 2)
+    assert (cluster.address.decision.phase, cluster.address.decision.term) == (Phase.SETTLED, 2)
     assert [move.to_instance for move in cluster.moves(since)] == [cluster.instance("n2")]
 
 
@@ -91,7 +91,7 @@ def test_claim_delayed_too_long_by_eventbridge_is_not_granted(cluster: Cluster) 
     accepted_at = datetime.now(UTC) - timedelta(seconds=40)
     delayed = cluster.send(cluster.claims("n1", lost=()), Time=accepted_at)
     assert delayed.error is None
-    assert cluster.address.holder is None
+    assert cluster.address.decision.holder is None
     report = cluster.snapshot.nodes[cluster.instance("n1")].report
     assert report is not None
     assert 38_000 < report.delay_ms < 60_000

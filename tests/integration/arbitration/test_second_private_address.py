@@ -58,7 +58,7 @@ def test_reconciler_moves_the_elastic_ip_back_from_the_primary_private_ip(
     )
     local_reconciler.run_after_reports(second_ip_cluster.runs("n1"))
     assert associated_private_ip(aws, second_ip_cluster) == n1.private_ips[1]
-    assert (second_ip_cluster.holder, second_ip_cluster.address.term) == ("n1", 2)
+    assert (second_ip_cluster.holder, second_ip_cluster.address.decision.term) == ("n1", 2)
     assert second_ip_cluster.history()[-1]["rule"]["S"] == "drift"
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from eip_arbiter.decision.models import Phase
+from eip_contract.address import Phase
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
@@ -28,9 +28,9 @@ def test_stalled_invocation_skips_an_ec2_call_that_could_miss_the_deadline(
     assert ASSOCIATE not in local.calls.made
     assert local.telemetry.get_labels("count") == ["MoveFailed"]
     assert "DeadlineTooNear" in str(local.telemetry)
-    assert (cluster.address.phase, cluster.world.holder()) == (Phase.MOVING, "n1")
+    assert (cluster.address.decision.phase, cluster.world.holder()) == (Phase.MOVING, "n1")
     retry_at_ms = local.now_ms + policy.retry_delay_ms
-    assert cluster.address.deadline_ms == retry_at_ms, "no EC2 call is in flight"
+    assert cluster.address.decision.deadline_ms == retry_at_ms, "no EC2 call is in flight"
 
 
 def test_stalled_invocation_moves_the_ip_when_just_enough_time_is_left(

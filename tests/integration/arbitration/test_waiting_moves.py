@@ -9,8 +9,7 @@ from dataclasses import replace
 
 import pytest
 from eip_arbiter.dashboard.pages import Dashboard
-from eip_arbiter.decision.models import Phase
-from eip_contract.state import ElasticIp
+from eip_contract.address import ElasticIp, Phase
 
 from tests.integration.arbitration.test_races import InterceptingProvider, long_running
 from tests.support.cluster_driver import Cluster
@@ -143,7 +142,7 @@ def test_late_call_is_not_repaired_toward_a_node_that_has_stopped(
         local.deliver(cluster.stands_by("n2"))
         local.deliver(cluster.claims("n1", lost=()))
         local.deliver(cluster.stands_by("n1"))
-        assert (cluster.holder, cluster.address.phase) == ("n1", Phase.SETTLED)
+        assert (cluster.holder, cluster.address.decision.phase) == ("n1", Phase.SETTLED)
 
     slow = InterceptingProvider(local, fail_back_and_stop, slow=True)
     replace(long_running(local), providers={ElasticIp.kind: slow}).on_report(claim, local.now_ms)

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
-from eip_arbiter.decision.models import Phase
-from eip_contract.report import NodeReport, RequestProgress, Suspect
+from eip_contract.address import Phase
+from eip_contract.report import NodeReport, RequestProgress, RequestState
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
@@ -32,18 +32,18 @@ def cluster(new_cluster: Callable[..., Cluster], local: LocalArbiter) -> Cluster
 def witnesses_failover(cluster: Cluster) -> NodeReport:
     """Build a report in which n3 has long been without n1, and sees the service on n2."""
     report = cluster.stands_by("n3", lost=("n1",), active_on=("n2",), next_report_within_ms=1_000)
-    return replace(report, suspects=(Suspect("n1", 60_000),))
+    return replace(report, suspects={"n1": 60_000})
 
 
 def test_ip_follows_the_service_to_a_node_without_an_agent_and_back(
     cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.deliver(cluster.stands_by("n1", active_on=("n2",)), after_seconds=5)
-    assert (cluster.world.holder(), cluster.address.rule) == ("n2", "witness")
+    assert (cluster.world.holder(), cluster.address.decision.rule) == ("n2", "witness")
     # The new report of n3 has an old view, which must not move the IP back.
     old = cluster.stands_by("n3", active_on=("n1",))
-    local.deliver(replace(old, pacemaker=replace(old.pacemaker, age_ms=8_000)), after_seconds=3)
-    assert cluster.address.term == 2
+    local.deliver(replace(old, age_ms=8_000), after_seconds=3)
+    assert cluster.address.decision.term == 2
     local.deliver(cluster.claims("n1", lost=()), after_seconds=60)
     assert cluster.world.holder() == "n1"
 
@@ -55,10 +55,10 @@ def test_old_report_of_the_target_does_not_block_a_failed_move(
     fault = inject_associate_fault("throttle")
     for _ in range(4):
         local.deliver(witnesses_failover(cluster), after_seconds=1.5)
-    assert (cluster.holder, cluster.address.phase) == ("n2", Phase.MOVING)
+    assert (cluster.holder, cluster.address.decision.phase) == ("n2", Phase.MOVING)
     fault.clear()
     local.deliver(witnesses_failover(cluster), after_seconds=30)
-    assert (cluster.world.holder(), cluster.address.phase) == ("n2", Phase.SETTLED)
+    assert (cluster.world.holder(), cluster.address.decision.phase) == ("n2", Phase.SETTLED)
 
 
 def test_delayed_witness_does_not_move_the_ip_to_a_node_that_has_failed_since(
@@ -69,7 +69,7 @@ def test_delayed_witness_does_not_move_the_ip_to_a_node_that_has_failed_since(
     local.deliver(cluster.stands_by("n2", failed_resource="eip"), after_seconds=2)
     local.wait(3)
     local.arbiter.on_report(witness, sent_at_ms)
-    assert cluster.address.term == 1
+    assert cluster.address.decision.term == 1
 
 
 def test_outage_of_the_arbiter_does_not_count_as_silence_for_a_witness(
@@ -77,7 +77,7 @@ def test_outage_of_the_arbiter_does_not_count_as_silence_for_a_witness(
 ) -> None:
     for after_seconds in (5, 15, 1, 1):
         local.deliver(witnesses_failover(cluster), after_seconds)
-    assert cluster.address.term == 1
+    assert cluster.address.decision.term == 1
     local.deliver(witnesses_failover(cluster), after_seconds=1)
     assert cluster.world.holder() == "n2"
 
@@ -86,10 +86,10 @@ def test_ip_follows_the_service_if_the_agent_of_a_requested_target_dies(
     cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.request_failover(cluster)
-    progress = RequestProgress("ops-1", "moving")
+    progress = RequestProgress("ops-1", RequestState.MOVING)
     local.deliver(cluster.stands_by("n2", request=progress, next_report_within_ms=1_000))
     local.deliver(cluster.stands_by("n1"), after_seconds=5)
-    assert cluster.address.request is None
+    assert cluster.address.decision.request is None
     local.deliver(cluster.stands_by("n1", active_on=("n2",)))
     assert cluster.world.holder() == "n2"
 
@@ -102,7 +102,7 @@ def test_reconciler_does_not_resume_a_move_to_a_node_that_no_longer_reports(
     local.deliver(cluster.claims("n2", lost=()))
     fault.clear()
     LocalReconciler(local, cluster).run_once(after_seconds=600)
-    assert (cluster.world.holder(), cluster.address.phase) == ("n1", Phase.MOVING)
+    assert (cluster.world.holder(), cluster.address.decision.phase) == ("n1", Phase.MOVING)
     local.deliver(cluster.runs("n2", public_ips=()))
     assert cluster.world.holder() == "n2"
 
@@ -119,7 +119,7 @@ def test_denied_switchover_creates_one_failback_request(
     local.deliver(cluster.stands_by("n1"))
     local.deliver(cluster.claims("n2", lost=()))
     local.deliver(cluster.runs("n2", public_ips=()))
-    request = cluster.address.request
+    request = cluster.address.decision.request
     assert request is not None
     assert (request.id, request.target) == ("ops-1-back", cluster.instance("n1"))
     assert request.is_failback
@@ -129,4 +129,8 @@ def test_denied_switchover_creates_one_failback_request(
     local.deliver(cluster.stands_by("n2"))
     local.deliver(cluster.claims("n1", lost=()), after_seconds=3)
     local.deliver(cluster.completes("n1", "ops-1-back"))
-    assert (cluster.holder, cluster.world.holder(), cluster.address.request) == ("n1", "n1", None)
+    assert (cluster.holder, cluster.world.holder(), cluster.address.decision.request) == (
+        "n1",
+        "n1",
+        None,
+    )

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from eip_arbiter.decision.models import Phase
+from eip_contract.address import Phase
 from eip_contract.report import ReportRejected
 
 from tests.support.cluster_driver import Cluster
@@ -49,7 +49,7 @@ class TestOneLostResponse:
         local.settle_on_n1(cluster)
         drop_responses()
         assert local.request_failover(cluster, **AUTHOR)["outcome"] == "accepted"
-        assert cluster.address.request is not None
+        assert cluster.address.decision.request is not None
         (accepted,) = history_messages(cluster)
         assert accepted.endswith(" (by alice: “kernel update”)")
 
@@ -76,7 +76,7 @@ class TestOneLostResponse:
         local.deliver(claim)
         assert local.telemetry.get_labels("decided") == ["active-node-silent", "active-node-silent"]
         assert local.telemetry.get_labels("count") == ["MoveTime", "Moves"]
-        assert (cluster.address.phase, cluster.world.holder()) == (Phase.SETTLED, "n2")
+        assert (cluster.address.decision.phase, cluster.world.holder()) == (Phase.SETTLED, "n2")
         assert cluster.snapshot.outbox == ()
 
     def test_grant_is_applied_although_another_report_arrives_before_the_retry(
@@ -96,7 +96,7 @@ class TestOneLostResponse:
             local.deliver(claim)
         finally:
             local.dynamodb.meta.events.unregister(event, deliver_next_claim)
-        assert (cluster.address.phase, cluster.world.holder()) == (Phase.SETTLED, "n2")
+        assert (cluster.address.decision.phase, cluster.world.holder()) == (Phase.SETTLED, "n2")
 
     def test_release_is_applied_once(
         self, cluster: Cluster, local: LocalArbiter, drop_responses: Callable[..., None]
@@ -141,7 +141,7 @@ class TestAllAttemptsFail:
         retry_response = local.call_api({**request, "request_id": response["request"]})
         assert retry_response["outcome"] == "accepted"
         local.deliver(cluster.claims("n2", lost=()), after_seconds=10)
-        assert (cluster.holder, cluster.address.term) == ("n2", 2)
+        assert (cluster.holder, cluster.address.decision.term) == ("n2", 2)
         (accepted,) = history_messages(cluster)
         assert accepted.endswith(" (by alice: “kernel update”)")
 
@@ -171,7 +171,7 @@ class TestHistoryWriteFails:
         claim = local.time_out_n1(cluster)
         aws.faults.set("throttle", service="dynamodb", principal="local", operation="PutItem")
         local.deliver(claim)
-        assert (cluster.address.phase, cluster.world.holder()) == (Phase.SETTLED, "n2")
+        assert (cluster.address.decision.phase, cluster.world.holder()) == (Phase.SETTLED, "n2")
         assert len(cluster.snapshot.outbox) == 1
         assert "History write failed; will retry" in str(local.telemetry)
         aws.faults.clear()

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from types import SimpleNamespace
 
 import pytest
-from eip_agent.arbiter import AwsArbiterClient
+from eip_agent.arbiter_client import AwsArbiterClient
 from eip_agent.aws.client import AwsClock, Credentials
 from eip_agent.aws.http import AwsError, HttpConnection
 from eip_agent.aws.imds import Identity
@@ -63,7 +63,7 @@ def test_second_call_succeeds_when_the_node_clock_is_an_hour_off(
     calls: dict[str, Callable[[], object]] = {
         "events": lambda: client.put_event(node_report(1)),
         "lambda": lambda: client.call_function(node_report(1)),
-        "dynamodb": client.get_status,
+        "dynamodb": client.read_state,
     }
 
     # The agent learns AWS's time from the first response, even though that response is an error.

@@ -10,10 +10,12 @@ from typing import Any, cast
 import pytest
 from eip_arbiter.api.handler import dispatch
 from eip_arbiter.api.requests import Dependencies
-from eip_arbiter.decision.models import DAY_MS, HOUR_MS, ClusterState, FailureKind
+from eip_arbiter.decision.policy import DAY_MS, HOUR_MS
 from eip_arbiter.health.models import CheckResult, DryRuns
 from eip_arbiter.reconciler.dry_runs import build_fingerprint, is_due
 from eip_arbiter.reconciler.loop import DRY_RUN_TIME_LIMIT_MS
+from eip_contract.address import FailureKind
+from eip_contract.state import ClusterState
 
 from tests.support.builders import NOW, holding, snapshot, standing_by
 from tests.support.cluster_driver import Cluster
@@ -156,7 +158,7 @@ def test_no_dry_run_competes_with_a_throttled_move(
     fault = aws.faults.set("throttle", operation="AssociateAddress")
     local.deliver(claim)
     fault.clear()
-    assert cluster.address.failure is FailureKind.THROTTLED
+    assert cluster.address.decision.failure is FailureKind.THROTTLED
     since = aws.journal.now()
     local_reconciler.run_once(0)
     assert "DryRunOperation" not in {call.outcome for call in cluster.calls(since, "local")}

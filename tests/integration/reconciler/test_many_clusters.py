@@ -9,7 +9,7 @@ import pytest
 from eip_arbiter.aws import fleet_store
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_contract.report import SCHEMA_VERSION
-from eip_contract.state import to_attribute
+from eip_contract.state_item import to_attribute
 
 from tests.support.local_reconciler import LocalReconciler, SingleClusterEc2
 from tools.lab.emulator.cloud import AwsEmulator

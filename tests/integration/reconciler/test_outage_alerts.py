@@ -8,8 +8,8 @@ from dataclasses import replace
 import pytest
 from eip_arbiter.arbitration.notifications import PROBLEM_OPENED, PROBLEM_RESOLVED
 from eip_arbiter.aws.fleet_store import CHECK_SORT_KEY
-from eip_contract.report import NodeReport, PacemakerStatus
-from eip_contract.service import ServiceInstance, ServiceStatus
+from eip_contract.report import NodeReport, NodeState
+from eip_contract.service import ServiceInstance, ServiceReport, ServiceState
 
 from tests.support.alerted_cluster import AlertedCluster, with_lost_peer
 from tests.support.cluster_driver import Cluster
@@ -89,8 +89,10 @@ def test_stopped_service_is_alerted_without_a_second_grace_period(
 ) -> None:
     if has_request:
         web.local.request_failover(web.cluster)
-        assert web.cluster.address.request
-    failed = ServiceStatus((ServiceInstance("n1", "failed", "nginx"),), interrupted_for_ms=16_000)
+        assert web.cluster.address.decision.request
+    failed = ServiceReport(
+        (ServiceInstance("n1", ServiceState.FAILED, "nginx"),), interrupted_for_ms=16_000
+    )
     web.run_after_reports(web.cluster.runs("n1", service=failed), seconds=0)
     assert web.receive_subjects() == [web.down_subject]
 
@@ -120,7 +122,7 @@ def test_crash_of_a_node_sends_each_email_once_and_no_resolution_reads_like_an_o
     for _ in range(5):
         web.run_after_reports(cluster.runs("n2", lost=("n1",)))
     rebooted = cluster.stands_by("n1", incarnation=2)
-    joining = replace(rebooted, pacemaker=replace(rebooted.pacemaker, state="pending"))
+    joining = replace(rebooted, pacemaker_state=NodeState.PENDING)
     web.run_after_reports(cluster.runs("n2"), joining)
     for _ in range(2):
         web.run_after_reports(cluster.runs("n2"), cluster.stands_by("n1", incarnation=2))
@@ -196,16 +198,16 @@ def test_instance_that_only_claims_to_have_joined_cannot_prevent_an_alert(
 ) -> None:
     cluster = new_cluster(nodes=3)
     n1, n2, n3 = map(cluster.instance, ("n1", "n2", "n3"))
-    pair = PacemakerStatus("online", True, "two_node", ("n1", "n2"))
-    local.deliver(cluster.claims("n1", lost=(), pacemaker=pair))
-    local.deliver(cluster.stands_by("n2", peers=(n1,), pacemaker=pair))
-    local.deliver(cluster.runs("n1", peers=(n2,), pacemaker=pair))
+    pair = ("n1", "n2")
+    local.deliver(cluster.claims("n1", lost=(), members=pair))
+    local.deliver(cluster.stands_by("n2", peers=(n1,), members=pair))
+    local.deliver(cluster.runs("n1", peers=(n2,), members=pair))
     reconciler = LocalReconciler(local, cluster)
     for member in (n1, n2):
         local.wait(1)
         local.arbiter.on_instance_state(member, "stopped", local.now_ms)
     local.wait(59)
-    local.deliver(cluster.stands_by("n3", peers=(n1,), service=ServiceStatus(is_disabled=True)))
+    local.deliver(cluster.stands_by("n3", peers=(n1,), service=ServiceReport(is_disabled=True)))
     reconciler.run_once(1)
     assert cluster.snapshot.membership.joining == (n3,)
     assert [each.detail.get("kind") for each in reconciler.notifier.records] == ["down"]

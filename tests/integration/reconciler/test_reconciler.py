@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import pytest
 from eip_arbiter.aws.fleet_store import CLUSTERS_PER_READ, DynamoDbFleetStore
-from eip_arbiter.decision.models import Phase
 from eip_arbiter.health.models import AlertState, Assignment, CheckResult, DryRuns, Ec2Findings
 from eip_arbiter.ports import Ec2Error
 from eip_arbiter.reconciler.loop import RUN_TIME_LIMIT_MS
+from eip_contract.address import Phase
 
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import lines, metrics
@@ -156,9 +156,9 @@ class TestReadiness:
         for _ in range(2):
             reports = cluster.runs("n1"), cluster.stands_by("n2")
             assert local_reconciler.run_after_reports(*reports, seconds=20)["not_ready"] == 0
-        assert cluster.address.term == 1
+        assert cluster.address.decision.term == 1
         local_reconciler.run_after_reports(cluster.runs("n1"), cluster.stands_by("n2"))
-        assert cluster.address.rule == "drift"
+        assert cluster.address.decision.rule == "drift"
 
     def test_drift_is_repaired_before_the_holder_notices_it(
         self, local_reconciler: LocalReconciler, cluster: Cluster
@@ -231,9 +231,9 @@ class TestWithoutReports:
         local.deliver(cluster.report("n1"))
         # The invocation crashes after two writes: storing the claim and committing the grant.
         local.run_and_crash(3, lambda: local.deliver(cluster.keeps_claiming("n2", lost=())))
-        assert (cluster.address.phase, cluster.world.holder()) == (Phase.MOVING, "n1")
+        assert (cluster.address.decision.phase, cluster.world.holder()) == (Phase.MOVING, "n1")
         local_reconciler.run_once(30)
-        assert (cluster.address.phase, cluster.world.holder()) == (Phase.SETTLED, "n2")
+        assert (cluster.address.decision.phase, cluster.world.holder()) == (Phase.SETTLED, "n2")
         assert "Address Moved" in local_reconciler.notifier.kinds
 
     def test_move_that_ec2_keeps_rejecting_raises_critical_alert(
@@ -250,7 +250,7 @@ class TestWithoutReports:
         local_reconciler.run_once()
         (notification,) = local_reconciler.notifier.records
         assert notification.detail["severity"] == "critical"
-        assert cluster.address.phase is Phase.MOVING
+        assert cluster.address.decision.phase is Phase.MOVING
 
 
 def test_fleet_store_returns_saved_checks_silences_and_cluster_ids(

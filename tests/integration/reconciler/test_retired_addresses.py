@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
+from eip_contract.report import NodeState
 
 from tests.support.local_reconciler import HEALTHY_GAUGES, LocalReconciler
 from tools.lab.emulator.cloud import AwsEmulator
@@ -36,8 +37,9 @@ def report_without_resource(local_reconciler: LocalReconciler, pacemaker: str = 
     """Send reports from both nodes in which Pacemaker no longer has the resource."""
     for name in ("n1", "n2"):
         report = local_reconciler.cluster.stands_by(name)
-        pacemaker_status = replace(report.pacemaker, state=pacemaker)
-        local_reconciler.local.deliver(replace(report, pacemaker=pacemaker_status, resources={}))
+        local_reconciler.local.deliver(
+            replace(report, pacemaker_state=NodeState(pacemaker), resources={})
+        )
 
 
 def test_untagged_cluster_without_reports_alerts_for_an_hour_and_is_then_retired(

@@ -7,9 +7,10 @@ from typing import Any
 
 import pytest
 from eip_arbiter.aws.ec2 import Ec2
-from eip_arbiter.decision.models import Node, Phase
 from eip_arbiter.ports import Ec2Error
+from eip_contract.address import Phase
 from eip_contract.report import ReportRejected
+from eip_contract.state import Node
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
@@ -163,7 +164,7 @@ class TestNodeSync:
             local_reconciler.run_once(30)
         assert len(local_reconciler.cluster.snapshot.nodes) == 2
         assert (
-            local_reconciler.cluster.address.phase,
+            local_reconciler.cluster.address.decision.phase,
             local_reconciler.cluster.world.holder(),
         ) == (
             Phase.SETTLED,

@@ -6,7 +6,6 @@ from typing import Any
 
 import pytest
 from eip_arbiter.aws.routes import find_overlay_ips
-from eip_arbiter.decision.models import describe_location
 
 
 @pytest.mark.parametrize(
@@ -23,7 +22,7 @@ def test_overlay_ip_is_in_use_only_while_a_route_is_active(
         for number, state in enumerate(states)
     ]
     (overlay_ip,) = find_overlay_ips(tables)
-    assert overlay_ip.to_address().targets_excluding(()) == expected_targets
+    assert overlay_ip.to_address().observed.targets == expected_targets
 
 
 def test_tables_that_disagree_give_each_target_and_a_readable_location() -> None:
@@ -35,6 +34,7 @@ def test_tables_that_disagree_give_each_target_and_a_readable_location() -> None
         for number, table_routes in enumerate(routes)
     ]
     (overlay_ip,) = find_overlay_ips(tables)
-    assert overlay_ip.to_address().targets_excluding(()) == {"eni-1", "vgw-1"}
-    location = describe_location(overlay_ip.to_address().interface_id or "")
-    assert location == "eni-1 by rtb-0, nowhere by rtb-1, vgw-1 by rtb-2"
+    assert overlay_ip.to_address().observed.targets == {"eni-1", "vgw-1"}
+    location = overlay_ip.to_address().observed.location
+    assert location is not None
+    assert location.describe() == "eni-1 by rtb-0, nowhere by rtb-1, vgw-1 by rtb-2"

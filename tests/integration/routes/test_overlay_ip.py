@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 from botocore.exceptions import ClientError
-from eip_arbiter.decision.models import Phase
+from eip_contract.address import Phase
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
@@ -27,7 +27,10 @@ def test_all_route_tables_point_to_the_claiming_node(
     routing.deliver(cluster.stands_by("n1"))
     routing.deliver(cluster.claims("n2", lost=()))
     address = cluster.address
-    assert (address.holder, address.phase) == (cluster.instance("n2"), Phase.SETTLED)
+    assert (address.decision.holder, address.decision.phase) == (
+        cluster.instance("n2"),
+        Phase.SETTLED,
+    )
     assert set(cluster.world.route_targets("eip").values()) == {"n2"}
     assert len(cluster.world.route_targets("eip")) == 3
 
@@ -42,7 +45,7 @@ def test_stale_describe_results_neither_delay_nor_skip_a_move(
         routing.deliver(cluster.stands_by(other), after_seconds=5)
         routing.deliver(cluster.claims(target, lost=()))
         assert set(cluster.world.route_targets("eip").values()) == {target}
-        assert cluster.address.phase is Phase.SETTLED
+        assert cluster.address.decision.phase is Phase.SETTLED
 
 
 def test_stale_describe_result_for_one_table_does_not_exclude_it_from_a_move(
@@ -62,7 +65,7 @@ def test_stale_describe_result_for_one_table_does_not_exclude_it_from_a_move(
     routing.deliver(cluster.stands_by("n1"), after_seconds=5)
     routing.deliver(cluster.claims("n2", lost=()))
     assert set(cluster.world.route_targets("eip").values()) == {"n2"}
-    assert cluster.address.phase is Phase.SETTLED
+    assert cluster.address.decision.phase is Phase.SETTLED
 
 
 def deny_route_changes(local: LocalArbiter, table: str) -> list[str]:
@@ -89,7 +92,9 @@ def test_only_the_failed_table_is_retried_once_describe_results_are_current(
     routing.deliver(cluster.stands_by("n1"))
     called_tables = deny_route_changes(routing, tables[1])
     routing.deliver(cluster.claims("n2", lost=()))
-    assert cluster.address.phase is Phase.MOVING, "the move is unfinished until all tables change"
+    assert cluster.address.decision.phase is Phase.MOVING, (
+        "the move is unfinished until all tables change"
+    )
     assert sorted(called_tables) == sorted(tables)
     assert tables[1] in str(routing.telemetry)
     called_tables.clear()

@@ -8,9 +8,8 @@ from typing import Any
 import pytest
 from eip_arbiter.aws.clients import EC2_CONFIG, EC2_ROUTE_READ_CONFIG
 from eip_arbiter.aws.routes import RouteProvider
-from eip_arbiter.decision.models import Address
-from eip_arbiter.ports import Ec2Error
-from eip_contract.state import OverlayIp
+from eip_arbiter.ports import Ec2Error, TaggedAddress
+from eip_contract.address import OverlayIp
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LONG_TIMEOUTS, client
@@ -47,12 +46,12 @@ def interface(cluster: Cluster, node: str) -> str:
     return cluster.world.nodes[node].interface_id
 
 
-def get_overlay_ip(address: Address) -> OverlayIp:
+def get_overlay_ip(address: TaggedAddress) -> OverlayIp:
     assert isinstance(address.floating_ip, OverlayIp)
     return address.floating_ip
 
 
-def tagged_addresses(routes: RouteProvider, cluster: Cluster) -> dict[str, Address]:
+def tagged_addresses(routes: RouteProvider, cluster: Cluster) -> dict[str, TaggedAddress]:
     """Return the cluster's overlay IPs, by IP, as the arbiter reads them from the tags."""
     return {found.ip: found for found in routes.describe_tagged(cluster.id)[cluster.id].addresses}
 

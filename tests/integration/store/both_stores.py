@@ -11,22 +11,12 @@ import boto3
 from botocore.config import Config
 from eip_arbiter.aws.clients import DYNAMODB_CONFIG
 from eip_arbiter.aws.dynamodb import DynamoDbStore
-from eip_arbiter.decision.models import (
-    Address,
-    ClusterState,
-    HistoryEntry,
-    HistoryFacts,
-    Phase,
-)
 from eip_arbiter.ports import Store
+from eip_contract.address import Address, ElasticIp, Phase
+from eip_contract.history import HistoryEntry, HistoryFacts
 from eip_contract.report import NodeReport
-from eip_contract.state import (
-    STATE_SORT_KEY,
-    ClusterStatus,
-    ElasticIp,
-    cluster_partition_key,
-    read_status,
-)
+from eip_contract.state import ClusterState
+from eip_contract.state_item import STATE_SORT_KEY, cluster_partition_key, parse_state_item
 
 from tests.simulation.model.memory_store import MemoryStore
 from tests.support import builders
@@ -55,7 +45,7 @@ class Subject:
     """
 
     store: Store
-    status: Callable[[str], ClusterStatus | None]
+    status: Callable[[str], ClusterState | None]
     run_concurrently: Callable[[list[Callable[[], Any]]], None]
     run_with_retry: Retried
 
@@ -72,10 +62,10 @@ def in_dynamodb(aws: AwsEmulator) -> Subject:
     )
     table = aws.outputs["TableName"]
 
-    def status(cluster_id: str) -> ClusterStatus | None:
+    def status(cluster_id: str) -> ClusterState | None:
         key = {"pk": {"S": cluster_partition_key(cluster_id)}, "sk": {"S": STATE_SORT_KEY}}
         item = client.get_item(TableName=table, Key=key).get("Item")
-        return read_status(item) if item else None
+        return parse_state_item(cluster_id, item) if item else None
 
     def run_concurrently(tasks: list[Callable[[], Any]]) -> None:
         threads = [threading.Thread(target=task) for task in tasks]
@@ -135,10 +125,9 @@ def read(subject: Subject, cluster_id: str) -> ClusterState:
 
 def build_grant(state: ClusterState, resource: str = "eip", **changes: Any) -> Address:
     address = state.addresses[resource]
-    moving = replace(
-        address,
+    moving = address.with_decision(
         holder=builders.N1,
-        term=address.term + 1,
+        term=address.decision.term + 1,
         phase=Phase.MOVING,
         changed_at_ms=NOW,
         deadline_ms=NOW + 10_000,

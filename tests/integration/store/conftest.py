@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from eip_arbiter.decision.models import ClusterState
+from eip_contract.state import ClusterState
 
 from tests.integration.store.both_stores import (
     NOW,

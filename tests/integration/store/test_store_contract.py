@@ -13,8 +13,9 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_arbiter.decision.models import ClusterState, FailoverRequest, Membership, Phase
 from eip_arbiter.ports import Committed, Conflict, StaleReport, Unregistered
+from eip_contract.address import FailoverRequest, Phase
+from eip_contract.state import ClusterState, Membership
 
 from tests.integration.store.both_stores import (
     NOW,
@@ -213,11 +214,10 @@ def test_status_for_nodes_shows_the_grant_request_split_brain_and_reports(
     write_address(subject.store, stored_state, address)
     status = subject.status(cluster_id)
     assert status is not None
-    found = status.addresses["eip"]
-    assert (found.holder, found.term, found.phase) == (builders.N1, 1, "moving")
-    assert (found.request_id, found.request_target) == ("o-1", builders.N2)
-    assert found.is_contested
-    reports = {i: (node.name, node.last_report) for i, node in status.nodes.items()}
+    assert status.addresses == {"eip": address}
+    reports = {
+        i: (node.name, node.report and node.report.number) for i, node in status.nodes.items()
+    }
     assert reports == {builders.N1: ("n1", (1, 1)), builders.N2: ("n2", (1, 1))}
 
 
@@ -263,7 +263,9 @@ def test_newest_of_concurrent_reports_is_kept(
 def test_write_replaces_all_addresses_unless_the_version_changed(
     subject: Subject, cluster_id: str, stored_state: ClusterState
 ) -> None:
-    renamed = {"other": replace(stored_state.addresses["eip"], resource="other", term=4)}
+    renamed = {
+        "other": replace(stored_state.addresses["eip"], resource="other").with_decision(term=4)
+    }
     outcome = subject.store.write(stored_state, replace(stored_state, addresses=renamed))
     assert isinstance(outcome, Committed)
     assert outcome.state == read(subject, cluster_id)
@@ -319,7 +321,9 @@ def test_resource_name_with_dots_is_granted_confirmed_and_removed(
     stored_state = read(subject, cluster_id)
     moving = write_address(subject.store, stored_state, build_grant(stored_state, name))
     assert isinstance(moving, Committed)
-    settled = replace(build_grant(stored_state, name), phase=Phase.SETTLED, changed_at_ms=NOW + 1)
+    settled = build_grant(stored_state, name).with_decision(
+        phase=Phase.SETTLED, changed_at_ms=NOW + 1
+    )
     confirmed = subject.run_with_retry(
         lambda: write_address(subject.store, moving.state, settled), do_nothing
     )

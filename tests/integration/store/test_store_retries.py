@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_arbiter.decision.models import ClusterState
 from eip_arbiter.ports import Committed, Conflict, StaleReport
+from eip_contract.state import ClusterState
 
 from tests.integration.store.both_stores import (
     NOW,
@@ -131,7 +130,7 @@ class TestClientRetry:
     ) -> None:
         def write_concurrently() -> None:
             state = read(subject, cluster_id)
-            address = replace(build_grant(state), term=7)
+            address = build_grant(state).with_decision(term=7)
             after = write_address(subject.store, state, address)
             assert isinstance(after, Committed)
             write_members(subject.store, after.state, builders.N2)

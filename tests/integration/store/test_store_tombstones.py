@@ -5,8 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from eip_arbiter.decision.models import MAX_TOMBSTONES, ClusterState, Node, Phase
 from eip_arbiter.ports import Committed, Conflict, StaleReport, Unregistered
+from eip_contract.address import Phase
+from eip_contract.state import MAX_TOMBSTONES, ClusterState, Node
 
 from tests.integration.store.both_stores import (
     NOW,
@@ -85,5 +86,5 @@ def test_address_has_no_holder_after_its_holder_is_removed(
     assert isinstance(outcome, Committed)
     assert outcome.state == read(subject, cluster_id)
     after = outcome.state.addresses
-    assert after["eip"] == replace(held, holder=None, phase=Phase.SETTLED)
+    assert after["eip"] == held.with_decision(holder=None, phase=Phase.SETTLED)
     assert after["vip"] == stored_state.addresses["vip"]

@@ -1,25 +1,27 @@
 """Tests of the format of the table's items.
 
-The samples pin the attribute names. If a sample has to change after a release, raise
-`SCHEMA_VERSION`, and update the sample item in docs/internals/architecture.md.
+The samples pin the attribute names. A release may add attributes. If it changes or removes one,
+raise `SCHEMA_VERSION`, and update the sample item in docs/internals/architecture.md.
 """
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Iterator, Mapping
 from dataclasses import fields, is_dataclass, replace
 from typing import Any
 
 import pytest
-from eip_arbiter.aws.dynamodb import decode_item
+from eip_arbiter.aws.dynamodb import decode_item, encode_item
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore, decode_check_item, encode_check_result
-from eip_arbiter.aws.records import to_map
-from eip_arbiter.aws.state_item import decode_state, encode_state_for_nodes
-from eip_arbiter.decision.models import FailureKind, Phase, RequestOutcome
+from eip_arbiter.aws.state_updates import encode_state_for_nodes
 from eip_arbiter.health.models import CheckResult
-from eip_contract.report import SCHEMA_VERSION
-from eip_contract.service import ServiceInstance
-from eip_contract.state import ElasticIp, OverlayIp, read_plain_status
+from eip_contract.address import ElasticIp, FailureKind, OverlayIp, Phase
+from eip_contract.history import RequestOutcome
+from eip_contract.records import to_map
+from eip_contract.report import SCHEMA_VERSION, NodeView
+from eip_contract.service import ServiceInstance, ServiceState
+from eip_contract.state_item import decode_state, parse_state_item
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_reconciler import LocalReconciler
@@ -70,7 +72,7 @@ STATE_ITEM: dict[str, Any] = {
     "reports": {
         "i-1": {
             "node_name": "n1",
-            "agent_version": "0.5.0",
+            "agent_version": "0.6.0",
             "incarnation": 3,
             "seq": 41,
             "received_at_ms": 6_000,
@@ -82,7 +84,7 @@ STATE_ITEM: dict[str, Any] = {
             "quorum_mode": "majority",
             "members": ["n1", "n2"],
             "suspects": {"n2": 3_000},
-            "fencing": {"n3": "down"},
+            "fencing": {"n3": "clean"},
             "health_failures": ["disk full"],
             "public_ips": [],
             "pending_claims": ["eip"],
@@ -118,30 +120,34 @@ STATE_ITEM: dict[str, Any] = {
         "eip": {
             "ip": "203.0.113.10",
             "floating_ip": {"allocation_id": "eipalloc-1", "private_ip_index": 0},
-            "holder": "i-1",
-            "term": 7,
-            "phase": "moving",
-            "rule": "active-node-silent",
-            "association_id": "eipassoc-1",
-            "interface_id": "eni-2",
-            "is_location_verified": True,
-            "is_foreign": True,
-            "discovered_at_ms": 1_000,
-            "checked_at_ms": 5_000,
-            "changed_at_ms": 5_000,
-            "deadline_ms": 15_000,
-            "failure": "denied",
-            "move_reason": "n2 stopped reporting",
-            "split_brain_claimant": "i-3",
-            "fallback_moves": {"i-1": 4_000},
-            "ended_requests": ["0123456789abcdef"],
-            "request": {
-                "id": "ops-2",
-                "target": "i-1",
-                "force": True,
-                "issued_at_ms": 4_500,
-                "until_ms": 60_000,
-                "is_failback": True,
+            "decision": {
+                "holder": "i-1",
+                "term": 7,
+                "phase": "moving",
+                "rule": "active-node-silent",
+                "changed_at_ms": 5_000,
+                "deadline_ms": 15_000,
+                "failure": "denied",
+                "move_reason": "n2 stopped reporting",
+                "split_brain_claimant": "i-3",
+                "fallback_moves": {"i-1": 4_000},
+                "ended_requests": ["0123456789abcdef"],
+                "request": {
+                    "id": "ops-2",
+                    "target": "i-1",
+                    "force": True,
+                    "issued_at_ms": 4_500,
+                    "until_ms": 60_000,
+                    "is_failback": True,
+                },
+            },
+            "observed": {
+                "location": {"interface_id": "eni-2"},
+                "association_id": "eipassoc-1",
+                "is_verified": True,
+                "is_foreign": True,
+                "discovered_at_ms": 1_000,
+                "checked_at_ms": 5_000,
             },
         },
         "vip": {
@@ -151,7 +157,8 @@ STATE_ITEM: dict[str, Any] = {
                 "route_table_ids": ["rtb-1", "rtb-2"],
                 "cluster_id": "web",
             },
-            "phase": "settled",
+            "decision": {"phase": "settled"},
+            "observed": {"location": {"route_targets": {"rtb-1": "eni-1", "rtb-2": ""}}},
         },
     },
     "membership": {
@@ -215,10 +222,9 @@ def list_fields(value: Any) -> Iterator[tuple[str, bool]]:
 def test_sample_items_have_an_attribute_for_every_stored_field() -> None:
     found = list(list_fields((decode_state("web", STATE_ITEM), decode_check_item(CHECK_ITEM))))
     unset = {name for name, _ in found} - {name for name, is_set in found if is_set}
-    assert unset == {
-        *("Node.tagged_private_ips", "Node.tag_keys", "Node.attached_interface_ids"),
-        *("Address.tag_errors", "Address.absent_tags", "Address.untagged_routes"),
-    }
+    # events/node-report.schema.json pins the names of a report's fields.
+    unset -= {f"LastReport.{field.name}" for field in fields(NodeView)}
+    assert unset == {"Node.tagged_private_ips", "Node.tag_keys", "Node.attached_interface_ids"}
 
 
 def test_sample_items_are_written_as_they_were_read() -> None:
@@ -239,8 +245,8 @@ def test_sample_items_are_written_as_they_were_read() -> None:
 
 def test_stored_values_are_read_as_the_types_of_their_fields() -> None:
     state = decode_state("web", STATE_ITEM)
-    assert state.addresses["eip"].phase is Phase.MOVING
-    assert state.addresses["eip"].failure is FailureKind.DENIED
+    assert state.addresses["eip"].decision.phase is Phase.MOVING
+    assert state.addresses["eip"].decision.failure is FailureKind.DENIED
     assert state.addresses["eip"].floating_ip == ElasticIp("eipalloc-1", 0)
     assert state.addresses["vip"].floating_ip == OverlayIp(
         "10.99.0.10/32", ("rtb-1", "rtb-2"), "web"
@@ -251,23 +257,49 @@ def test_stored_values_are_read_as_the_types_of_their_fields() -> None:
     assert report.public_ips == ()
     service = report.resources["eip"].service
     assert service is not None
-    assert service.instances == (ServiceInstance("n1", "stopping", "nginx"),)
+    assert service.instances == (ServiceInstance("n1", ServiceState.STOPPING, "nginx"),)
 
 
-def test_agent_reads_the_same_values_as_the_arbiter() -> None:
-    state, status = decode_state("web", STATE_ITEM), read_plain_status(STATE_ITEM)
-    pairs = [(status.addresses[name], state.addresses[name]) for name in ("eip", "vip")]
-    for agent, arbiter in [*pairs, (status.nodes["i-1"], state.nodes["i-1"])]:
-        ours, theirs = to_map(agent), to_map(arbiter)
-        for name in theirs.keys() & set(dir(agent)):
-            assert ours.get(name) == theirs[name], name
-    address, node = status.addresses["eip"], status.nodes["i-1"]
-    assert (address.request_id, address.request_target) == ("ops-2", "i-1")
-    assert (address.request_force, address.is_contested) == (True, True)
-    assert (node.name, node.last_report, node.is_late) == ("n1", (3, 41), True)
-    assert (node.reachable_nodes, node.active_resources) == (("n1",), ("eip",))
-    assert (status.version, status.table_id, status.members) == (12, "5f3a9c01", ("i-1",))
-    assert status.tombstones == {"i-2": (2, 99)}
+def test_agent_reads_the_same_state_as_the_arbiter_except_for_the_outbox() -> None:
+    state = decode_state("web", STATE_ITEM)
+    assert parse_state_item("web", encode_item(STATE_ITEM)) == replace(state, outbox=())
+
+
+def add_unknown_keys(record: Any, values: Any) -> None:
+    """Add a key to the map of each dataclass in a record, as a later version might."""
+    if isinstance(record, Mapping):
+        pairs = [(record[key], values[key]) for key in values]
+    elif isinstance(record, tuple):
+        pairs = list(
+            zip(record, values.values() if isinstance(values, dict) else values, strict=True)
+        )
+    elif is_dataclass(record):
+        pairs = [(getattr(record, key, None), values[key]) for key in values]
+        values["later_field"] = {"any": ["value"]}
+    else:
+        return
+    for pair in pairs:
+        add_unknown_keys(*pair)
+
+
+def test_unknown_keys_of_a_later_version_are_ignored() -> None:
+    state, check = decode_state("web", STATE_ITEM), decode_check_item(CHECK_ITEM)
+    state_item, check_item = copy.deepcopy((STATE_ITEM, CHECK_ITEM))
+    add_unknown_keys(state, state_item)
+    add_unknown_keys(state.nodes["i-1"].report, state_item["reports"]["i-1"])
+    add_unknown_keys(check, check_item["result"])
+    assert "later_field" in state_item["addresses"]["eip"]["decision"]["request"]
+    assert decode_state("web", state_item) == state
+    assert decode_check_item(check_item) == check
+
+
+def test_unknown_codes_of_a_later_version_are_ignored_if_they_only_inform() -> None:
+    item = copy.deepcopy(STATE_ITEM)
+    item["addresses"]["eip"]["decision"]["failure"] = "later-code"
+    item["outbox"]["12"]["facts"] |= {"request_outcome": "later-code", "tag_change": "later-code"}
+    state = decode_state("web", item)
+    assert state.addresses["eip"].decision.failure is FailureKind.UNKNOWN
+    assert (state.outbox[0].facts.request_outcome, state.outbox[0].facts.tag_change) == (None, None)
 
 
 @pytest.mark.parametrize("result", ["{", {"alerts": [1, 2]}, {"alerts": {"down": {}}}])

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 from eip_arbiter.api.validation import ACTION_SCHEMAS
-from eip_arbiter.decision.models import Policy
+from eip_arbiter.decision.policy import Policy
 from eip_arbiter.reconciler.loop import RUN_TIMEOUT_MS
 from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE

@@ -87,7 +87,7 @@ def test_function_code_is_one_import_of_a_stable_name(
     assert {path.name for path in folder.iterdir()} - {"__pycache__"} == {"handler.py"}
     _docstring, *statements = ast.parse((folder / "handler.py").read_text()).body
     assert [ast.unparse(statement) for statement in statements] == [
-        f"from eip_arbiter.functions.{module} import lambda_handler",
+        f"from eip_arbiter.entry_points.{module} import lambda_handler",
         "__all__ = ['lambda_handler']",
     ]
 

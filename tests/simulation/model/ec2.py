@@ -11,9 +11,9 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
-from eip_arbiter.decision.models import Address, Node
-from eip_arbiter.ports import Association
-from eip_contract.state import AddressId
+from eip_arbiter.ports import Association, TaggedAddress
+from eip_contract.address import AddressId, Ec2Observation, Location
+from eip_contract.state import Node
 
 MANUAL_CHANGE_TERM = -2
 """The term that marks a change by an operator or by another resource agent."""
@@ -49,7 +49,7 @@ class ModelEc2:
     """Elastic IPs, instances, and what each interface's metadata shows."""
 
     instances: dict[str, Instance] = field(default_factory=dict)
-    addresses: dict[AddressId, tuple[str, Address]] = field(default_factory=dict)
+    addresses: dict[AddressId, tuple[str, TaggedAddress]] = field(default_factory=dict)
     refused: Counter[str] = field(default_factory=Counter)
     untagged: set[str] = field(default_factory=set)
     """Instances and allocations whose cluster tag was removed or has not been added yet."""
@@ -106,10 +106,10 @@ class ModelEc2:
             if (
                 other != address_id
                 and association
-                and (association.interface_id, association.private_ip) == (interface, ip)
+                and (association.location.interface_id, association.private_ip) == (interface, ip)
             ):
                 self._apply(now, other, None, term=term, requested_at=requested_at, lag=lag)
-        after = Association(f"eipassoc-{self._count:017x}", interface, ip)
+        after = Association(Location(interface), f"eipassoc-{self._count:017x}", ip)
         self._apply(now, address_id, after, term=term, requested_at=requested_at, lag=lag)
         return after.association_id
 
@@ -144,16 +144,16 @@ class ModelEc2:
         self.on_change(AssociationChange(now, address_id, before, after, term, requested_at))
         for association in (before, after):
             if association:
-                updates = self._metadata_updates.setdefault(association.interface_id, [])
+                updates = self._metadata_updates.setdefault(association.location.interface_id, [])
                 at = max([now + lag, *(earlier for earlier, _ in updates[-1:])])
-                updates.append((at, self._list_public_ips(association.interface_id)))
+                updates.append((at, self._list_public_ips(association.location.interface_id)))
 
     def _list_public_ips(self, interface: str) -> tuple[str, ...]:
         return tuple(
             address.ip
             for address_id, (_, address) in self.addresses.items()
             if (association := self._associations.get(address_id))
-            and association.interface_id == interface
+            and association.location.interface_id == interface
             and not address.is_overlay_ip
         )
 
@@ -165,18 +165,14 @@ class ModelEc2:
             del updates[: len(visible) - 1]
         return visible[-1] if visible else ()
 
-    def list_tagged_addresses(self, cluster_id: str) -> tuple[Address, ...]:
+    def list_tagged_addresses(self, cluster_id: str) -> tuple[TaggedAddress, ...]:
         """Return the Elastic IPs that are tagged for a cluster, with their actual associations."""
         found = []
         for address_id, (owner, address) in self.addresses.items():
             is_elastic = not address.is_overlay_ip
             if owner == cluster_id and is_elastic and address_id not in self.untagged:
-                association = self._associations.get(address_id)
-                found.append(
-                    replace(
-                        address,
-                        association_id=association.association_id if association else None,
-                        interface_id=association.interface_id if association else None,
-                    )
-                )
+                observed = Ec2Observation()
+                if association := self._associations.get(address_id):
+                    observed = Ec2Observation(association.location, association.association_id)
+                found.append(replace(address, observed=observed))
         return tuple(found)

@@ -8,11 +8,11 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
-from eip_arbiter.decision.models import Address, ClusterState
 from eip_arbiter.ports import StoreError
+from eip_contract.address import Address, AddressId
 from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE
-from eip_contract.state import AddressId
+from eip_contract.state import ClusterState
 from greenlet import getcurrent
 
 from tests.simulation.model.clock import EPOCH_SECONDS

@@ -26,9 +26,10 @@ from eip_agent.config import Settings
 from eip_agent.report import STEADY_SECONDS
 from eip_agent.snapshot import SavedState, Snapshot
 from eip_agent.storage import FileStorage
-from eip_agent.tasks import Agent, Schedule, Store
+from eip_agent.tasks import Agent, Schedule, SharedSnapshot
 from eip_contract.report import NodeReport
-from eip_contract.state import ClusterStatus, read_status
+from eip_contract.state import ClusterState
+from eip_contract.state_item import parse_state_item
 
 from tests.simulation.model import clock
 from tests.simulation.model.ec2 import DESCRIBE_LAG_FACTOR
@@ -139,28 +140,28 @@ class Node:
         saved = storage.load() if self.settings.has_fallback else SavedState()
         snapshot = Snapshot(
             *(self.settings, identity, incarnation, Cluster(self.name)),
-            status=saved.status,
+            arbiter_state=saved.arbiter_state,
             saved=saved,
         )
-        store = Store(snapshot, cast("Any", clock.Condition()), clock.time)
+        shared = SharedSnapshot(snapshot, cast("Any", clock.Condition()), clock.time)
         metadata = FakeMetadataService(self)
         credentials = CredentialCache(metadata, metadata.credentials())
         arbiter, ec2 = FakeArbiterClient(self), ObservedEc2Client(self)
-        agent = Agent(store, self.manager, arbiter, metadata, credentials, ec2, storage)
+        agent = Agent(shared, self.manager, arbiter, metadata, credentials, ec2, storage)
         observer = self.region.observer.fallback
         observer.on_agent_started(self)
 
         def report() -> None:
             agent.report()
-            assert store.snapshot.outgoing is not None
-            observer.on_report_built(self, store.snapshot.outgoing.report)
+            assert shared.snapshot.outgoing is not None
+            observer.on_report_built(self, shared.snapshot.outgoing.report)
 
         def repeat(function: Callable[[], None]) -> None:
             while True:
                 function()
 
         def run_when_due(get_due_at: Schedule, function: Callable[[], None]) -> None:
-            if store.wait(get_due_at, STEADY_SECONDS):
+            if shared.wait(get_due_at, STEADY_SECONDS):
                 function()
 
         threads: list[Callable[[], None]] = [
@@ -204,7 +205,7 @@ class FakeArbiterClient:
         delays = (node.rng.uniform(*seconds) for seconds in node.report_delays)
         self._region.put_report(report, max(delays, default=0.0))
 
-    def call_function(self, report: NodeReport) -> ClusterStatus | None:
+    def call_function(self, report: NodeReport) -> ClusterState | None:
         self._connect("url_error")
         if self._node.report_delays:
             raise AwsError("connect", "the function URL is unreachable")
@@ -223,12 +224,12 @@ class FakeArbiterClient:
             raise AwsError("http", "the function failed")
         body = json.loads(responses[0]["body"])
         if responses[0]["statusCode"] == HTTPStatus.OK:
-            return self._deliver(read_status(body["Item"]))
+            return self._deliver(parse_state_item(report.cluster_id, body["Item"]))
         if body["__type"] in ("stale", "duplicate"):
             return None
         raise AwsError("refused", body["message"])
 
-    def get_status(self) -> ClusterStatus:
+    def read_state(self) -> ClusterState:
         self._connect("dynamodb_error")
         if self._region.error_rates.should_inject("dynamodb_read_timeout"):
             self._node.loop.sleep(READ_TIMEOUT_SECONDS)
@@ -243,7 +244,7 @@ class FakeArbiterClient:
     def close_ipv4_connections(self) -> None:
         """Do nothing, because the fake keeps no connections."""
 
-    def _deliver(self, status: ClusterStatus) -> ClusterStatus:
+    def _deliver(self, status: ClusterState) -> ClusterState:
         self._region.observer.fallback.on_status_received(self._node, status)
         return status
 

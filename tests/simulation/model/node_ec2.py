@@ -12,7 +12,8 @@ from unittest import mock
 from eip_agent.aws.client import CONNECT_TIMEOUT_SECONDS
 from eip_agent.aws.ec2 import Ec2Client
 from eip_agent.aws.http import AwsError
-from eip_contract.state import AddressStatus, NodeStatus
+from eip_contract.address import Address
+from eip_contract.state import Node as StoredNode
 
 from tests.simulation.model.clock import EPOCH_SECONDS
 from tests.simulation.model.ec2 import FALLBACK_TERM
@@ -38,7 +39,7 @@ class ObservedEc2Client(Ec2Client):
             super().__init__(node.settings, cast("Any", None), cast("Any", aws_clock))
         self._node = node
 
-    def move(self, address: AddressStatus, node: NodeStatus, *, is_dry_run: bool = False) -> None:
+    def move(self, address: Address, node: StoredNode, *, is_dry_run: bool = False) -> None:
         observer, called_at = self._node.region.observer.fallback, self._node.loop.now
         if not is_dry_run:
             observer.on_move_call(self._node, address.resource)
@@ -104,7 +105,9 @@ class FakeEc2Endpoint:
         ec2, now, action = self._region.ec2, self._loop.now, parameters["Action"]
         if action == "DescribeAddresses":
             association = ec2.describe(now, parameters["AllocationId.1"])
-            fields = _tag("networkInterfaceId", association.interface_id) if association else ""
+            fields = (
+                _tag("networkInterfaceId", association.location.interface_id) if association else ""
+            )
             return _list("addressesSet", [fields])
         ids = [value for key, value in parameters.items() if key.startswith("Filter.1.Value.")]
         if action == "DescribeInstances":

@@ -343,7 +343,7 @@ class Pacemaker:
         for host in joining:
             host.is_pending = True
             self._run_later(host, self._rng.uniform(0.5, 3.0), lambda h=host: self._join(h))  # type: ignore[misc]
-        self._record_status(partition)
+        self._record_arbiter_state(partition)
 
     def _join(self, host: Host) -> None:
         host.is_pending = False
@@ -390,7 +390,7 @@ class Pacemaker:
             self._fence_unclean_hosts(partition)
             if not self._is_busy(partition):
                 self._schedule(partition)
-            self._record_status(partition)
+            self._record_arbiter_state(partition)
 
     @staticmethod
     def _is_busy(partition: Partition) -> bool:
@@ -402,7 +402,7 @@ class Pacemaker:
         )
 
     @staticmethod
-    def _record_status(partition: Partition) -> None:
+    def _record_arbiter_state(partition: Partition) -> None:
         states = {
             host.name: {
                 part: "started" if state == "crashed" else state

@@ -13,14 +13,14 @@ from eip_arbiter.api.queries import format_summary
 from eip_arbiter.api.requests import Dependencies
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.arbitration.handler import ArbitrationHandler
-from eip_arbiter.aws.state_item import encode_state_response
+from eip_arbiter.aws.state_updates import encode_state_response
 from eip_arbiter.config import read_settings
-from eip_arbiter.decision.models import ClusterState
 from eip_arbiter.health.models import CheckResult
 from eip_arbiter.ports import Ec2Error
 from eip_arbiter.reconciler.loop import Reconciler
+from eip_contract.address import ElasticIp, OverlayIp
 from eip_contract.report import NodeReport
-from eip_contract.state import ClusterStatus, ElasticIp, OverlayIp
+from eip_contract.state import ClusterState
 
 from tests.simulation.model import lambda_runtime
 from tests.simulation.model.clock import EPOCH_SECONDS, Loop
@@ -154,7 +154,7 @@ class Region:
         """Run an operator's action. `respond` gets the response, or None on a failure."""
         self._invoke(ApiHandler(self._dependencies), payload, API_SECONDS, respond)
 
-    def read_status(self, cluster_id: str) -> ClusterStatus | None:
+    def read_status(self, cluster_id: str) -> ClusterState | None:
         """Return the state as a node reads it from DynamoDB, which can be outdated."""
         read_at, state = self._last_read
         is_recent = self.loop.now - read_at < MAX_STALE_READ_SECONDS

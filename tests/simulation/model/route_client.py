@@ -16,7 +16,7 @@ from botocore.exceptions import ClientError, ReadTimeoutError
 from eip_arbiter.aws.clients import EC2_CONFIG, EC2_RECONCILER_CONFIG, EC2_ROUTE_READ_CONFIG
 from eip_arbiter.aws.routes import RouteProvider
 from eip_arbiter.ports import Association
-from eip_contract.state import OverlayIp
+from eip_contract.address import OverlayIp
 
 from tests.simulation.model import clock
 from tests.simulation.model.lambda_runtime import SimulatedClient
@@ -70,7 +70,7 @@ class RouteClient(SimulatedClient):
         snapshot = self.invocation().snapshot
         addresses = snapshot.addresses.values() if snapshot else ()
         terms = [
-            a.term
+            a.decision.term
             for a in addresses
             if isinstance(a.floating_ip, OverlayIp) and a.floating_ip.destination == destination
         ]

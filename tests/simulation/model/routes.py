@@ -13,9 +13,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from eip_arbiter.aws.routes import ROUTE_TAG_PREFIX, TAG_ROUTES
-from eip_arbiter.decision.models import Address
-from eip_arbiter.ports import Association
-from eip_contract.state import OverlayIp
+from eip_arbiter.ports import Association, TaggedAddress
+from eip_contract.address import Location, OverlayIp
 
 from tests.simulation.model.ec2 import (
     DESCRIBE_LAG_FACTOR,
@@ -59,7 +58,7 @@ class RouteTables:
         """By table, the number of faults that make EC2 deny all changes to it."""
 
     def add_address(
-        self, cluster_id: str, address: Address, *, vpc_id: str, interface_id: str
+        self, cluster_id: str, address: TaggedAddress, *, vpc_id: str, interface_id: str
     ) -> None:
         """Tag the route tables of an overlay IP and create its routes, as an operator does."""
         overlay_ip = address.floating_ip
@@ -179,4 +178,4 @@ def _describe_routes(table: Table, now: float, dead_interfaces: set[str]) -> lis
 
 
 def _to_association(interface_id: str) -> Association | None:
-    return Association(interface_id, interface_id, "") if interface_id else None
+    return Association(Location(interface_id), interface_id) if interface_id else None

@@ -16,25 +16,22 @@ import subprocess
 import sys
 import threading
 import time
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from eip_agent.arbiter import AwsArbiterClient
+from eip_agent.arbiter_client import AwsArbiterClient
 from eip_agent.aws.client import AwsClock, Credentials
 from eip_agent.aws.imds import CredentialCache, Identity, ImdsClient
 from eip_agent.config import Settings
+from eip_contract.address import ElasticIp, FloatingIp
 from eip_contract.envelope import parse_envelope
-from eip_contract.report import (
-    SCHEMA_VERSION,
-    NodeReport,
-    PacemakerStatus,
-    ResourceState,
-    parse_report,
-)
-from eip_contract.state import ElasticIp, FloatingIp, to_attribute
+from eip_contract.records import to_map
+from eip_contract.report import SCHEMA_VERSION, NodeReport, parse_report
+from eip_contract.state_item import to_attribute
 
+from tests.support.builders import last_report, node_report
 from tools.lab.simulated.node import LAUNCHER, NodeStatus, SimulatedNode
 
 if TYPE_CHECKING:
@@ -100,19 +97,18 @@ class FakeRegion:
 
     def build_item(self) -> dict[str, Any]:
         """Return the cluster's status as a DynamoDB item."""
-        view = {"members": ["n1", "n2"], "resources": {}}
-        records = {PEER: {"incarnation": 1, "seq": self.peer_seq, "node_name": "n2", **view}}
+        view = to_map(last_report(1, resources={}))
+        records = {PEER: {**view, "seq": self.peer_seq, "node_name": "n2"}}
         if self.stored_report_number and not self.untagged:
             incarnation, seq = self.stored_report_number
-            records[ME] = {"incarnation": incarnation, "seq": seq, "node_name": "n1", **view}
-        address = {
-            "floating_ip": asdict(self.floating_ip),
+            records[ME] = {**view, "incarnation": incarnation, "seq": seq}
+        decision = {
             "holder": self.holder,
             "term": self.term,
             "phase": self.phase,
-            "ip": PUBLIC_IP,
             "request": self.failover_request,
         }
+        address = {"floating_ip": to_map(self.floating_ip), "ip": PUBLIC_IP, "decision": decision}
         places = {ME: ("eni-0aaaaaaaaaaaaaaa1", "10.0.0.10"), PEER: ("eni-0b", "10.0.1.10")}
         nodes = {
             instance_id: {"interface_id": eni, "private_ips": [ip], "source_dest_check_off": True}
@@ -406,6 +402,4 @@ def build_arbiter_client(node: FakeNode) -> AwsArbiterClient:
 
 def build_report() -> NodeReport:
     """Return a minimal report of the fake node."""
-    pacemaker = PacemakerStatus("online", quorate=True, quorum_mode="two_node", members=("n1",))
-    resources = {"eip": ResourceState("stopped", 0)}
-    return NodeReport("c", "n1", ME, "0.0.0", 1, 0, 10_000, pacemaker, resources=resources)
+    return node_report(cluster_id="c", instance_id=ME, seq=0)

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from eip_agent.cluster import Change, Cluster, Service
 from eip_agent.pacemaker import manager, scheduler
-from eip_agent.pacemaker.commands import query_cib
+from eip_agent.pacemaker.runner import query_cib
 
 from tests.support.agent.fake_commands import FakeCommands
 

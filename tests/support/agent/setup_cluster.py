@@ -16,8 +16,8 @@ import pytest
 from eip_agent import status
 from eip_agent.cluster import ClusterError
 from eip_agent.config import Settings
-from eip_agent.pacemaker import commands
-from eip_agent.pacemaker.commands import run as run_real_command
+from eip_agent.pacemaker import runner
+from eip_agent.pacemaker.runner import run as run_real_command
 from eip_agent.pacemaker.setup import command as setup
 
 IP = "203.0.113.10"
@@ -82,7 +82,7 @@ class FakeCluster:
         self._ip_nodes: dict[str, str] = {}
         self._settled_cib = ""
         monkeypatch.setenv("CIB_file", str(self.path))
-        monkeypatch.setattr(commands, "run", self._run)
+        monkeypatch.setattr(runner, "run", self._run)
         monkeypatch.setattr(status, "read_status", self._read_status)
         monkeypatch.setattr(setup, "LOCK_PATH", str(folder / "lock"))
         monkeypatch.setattr(setup, "READY_TIMEOUT_SECONDS", 0)
@@ -175,7 +175,7 @@ class FakeCluster:
 
     def _read_status(self, _: Settings) -> dict[str, Any]:
         if self.node not in self.enabled_agents:
-            raise status.StatusError("The agent is not running.")
+            raise status.StatusError("The agent is not running", "systemctl status eip-agent")
         return {"resources": {name: {"ip": self.ips.get(name)} for name in self.resources}}
 
     def _run(self, *command: str, **options: Any) -> str:

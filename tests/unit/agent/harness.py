@@ -28,12 +28,15 @@ from eip_agent.cluster import (
 from eip_agent.config import Settings
 from eip_agent.report import has_changed
 from eip_agent.snapshot import SavedState, Snapshot, Task
-from eip_agent.tasks import Agent, Store
-from eip_contract.report import NodeReport, ResourceState, parse_report
-from eip_contract.service import ServiceInstance
-from eip_contract.state import SETTLED, AddressStatus, ClusterStatus, ElasticIp, NodeStatus
+from eip_agent.tasks import Agent, SharedSnapshot
+from eip_contract.address import Address, Decision, ElasticIp, FailoverRequest
+from eip_contract.report import NodeReport, NodeState, ResourceReport, parse_report
+from eip_contract.service import ServiceInstance, ServiceState
+from eip_contract.state import ClusterState, LastReport, Membership
+from eip_contract.state import Node as StoredNode
 
 from tests import ROOT
+from tests.support.builders import last_report
 
 N1, N2, N3 = "i-00000001", "i-00000002", "i-00000003"
 IP = "192.0.2.1"
@@ -43,6 +46,7 @@ _SCHEMA = jsonschema.Draft202012Validator(
 )
 _MAX_STEPS_AT_ONE_TIME = 50
 INTERFACES = {N1: "eni-1", N2: "eni-2", N3: "eni-3"}
+_FIRST_REPORT = last_report(1, seq=1, members=(), resources={})
 _TICK_SECONDS = 2**-20
 """On a real clock, an event is always later than the last poll."""
 
@@ -56,7 +60,7 @@ class Node:
     Attributes:
         now: The virtual time in seconds.
         cluster: What a poll returns. The agent's changes appear there, but move no resource.
-        status: The arbiter's state. The fake arbiter stores reports, but makes no decisions.
+        arbiter_state: The fake arbiter's state. It stores reports, but makes no decisions.
         is_dc_idle: The DC's response.
         prediction: The scheduler's response.
         unreachable: The members whose links are down.
@@ -84,7 +88,7 @@ class Node:
         )
         self.cluster = Cluster(
             "n1",
-            "online",
+            NodeState.ONLINE,
             name="web",
             dc="n2",
             quorate=True,
@@ -96,15 +100,17 @@ class Node:
             is_fragile=False,
         )
         elastic_ip, holder = ElasticIp("eipalloc-1", 0), N1 if active == "n1" else N2
-        address = AddressStatus("eip", IP, elastic_ip, holder, 1, SETTLED, None, None)
+        address = Address("eip", elastic_ip, IP, Decision(holder, term=1))
         nodes = {
-            instance_id: NodeStatus(interface_id=interface_id, private_ips=("10.0.0.1",))
+            instance_id: StoredNode(instance_id, interface_id, ("10.0.0.1",))
             for instance_id, interface_id in INTERFACES.items()
         }
-        nodes[N2] = nodes[N2]._replace(name="n2", last_report=(1, 1))
-        nodes[N3] = nodes[N3]._replace(name="n3", last_report=(1, 1))
-        self.status = ClusterStatus(1, {"eip": address}, nodes, members=(N1, N2, N3))
-        self.location = frozenset({INTERFACES[address.holder or ""]})
+        self.arbiter_state = ClusterState(
+            "web", 1, nodes, {"eip": address}, membership=Membership((N1, N2, N3))
+        )
+        self.set_report(N2, node_name="n2")
+        self.set_report(N3, node_name="n3")
+        self.location = frozenset({INTERFACES[holder]})
         self.stopped_instances: set[str] = set()
         self.disk = SavedState()
         self.is_dc_idle = self.prediction = True
@@ -126,10 +132,10 @@ class Node:
         """Replace the agent with a new one, which knows only the saved state."""
         identity = Identity(N1, "eu-central-1", "123456789012", "aws")
         snapshot = Snapshot(self.settings, identity, int(self.now), Cluster("n1"))
-        snapshot = replace(snapshot, status=self.disk.status, saved=self.disk)
+        snapshot = replace(snapshot, arbiter_state=self.disk.arbiter_state, saved=self.disk)
         fake: Any = self
-        store = Store(snapshot, threading.Condition(), self)
-        self.agent = Agent(store, fake, fake, fake, fake, fake, fake)
+        shared = SharedSnapshot(snapshot, threading.Condition(), self)
+        self.agent = Agent(shared, fake, fake, fake, fake, fake, fake)
 
     def run(self, seconds: float) -> Node:
         """Let time pass, and run each task whenever it is due."""
@@ -168,7 +174,7 @@ class Node:
 
     @property
     def snapshot(self) -> Snapshot:
-        return self.agent.store.snapshot
+        return self.agent.shared.snapshot
 
     @property
     def report(self) -> NodeReport:
@@ -176,7 +182,13 @@ class Node:
         return self.reports[-1]
 
     @property
-    def resource(self) -> ResourceState:
+    def stored_number(self) -> tuple[int, int]:
+        """The number of this node's report in the arbiter's state, or (0, 0) if there is none."""
+        report = self.arbiter_state.nodes[N1].report
+        return report.number if report else (0, 0)
+
+    @property
+    def resource(self) -> ResourceReport:
         """The newest report's entry for `eip`."""
         return self.report.resources["eip"]
 
@@ -192,13 +204,17 @@ class Node:
 
     def place(self, app: str = "", **states: str) -> None:
         """Set the followed resource's state by node. `app` is the state of the service's rest."""
-        instances = {
-            node: ServiceInstance(node, app or state, "app" if app else "eip")
-            if app or state != "started"
-            else ServiceInstance(node)
+        resource_states = {
+            node: ServiceState.RUNNING if state == "started" else ServiceState(state)
             for node, state in states.items()
         }
-        self.set_service(resource_states=states, instances=instances)
+        instances = {
+            node: ServiceInstance(node, ServiceState(app or state), "app" if app else "eip")
+            if app or state != ServiceState.RUNNING
+            else ServiceInstance(node, state)
+            for node, state in resource_states.items()
+        }
+        self.set_service(resource_states=resource_states, instances=instances)
 
     def set_moves(self, *moves: Move) -> None:
         """Replace the bans."""
@@ -216,26 +232,36 @@ class Node:
             instance_ids=frozenset(f"i-{id_:08}" for id_ in members.values()),
         )
 
-    def set_address(self, **fields: Any) -> None:
-        """Change the arbiter's state of the IP that follows `eip`."""
-        addresses = {
-            **self.status.addresses,
-            "eip": replace(self.status.addresses["eip"], **fields),
-        }
-        self.status = replace(self.status, version=self.status.version + 1, addresses=addresses)
+    def set_arbiter_state(self, **fields: Any) -> None:
+        """Change the arbiter's state."""
+        version = self.arbiter_state.version + 1
+        self.arbiter_state = replace(self.arbiter_state, version=version, **fields)
+
+    def set_address(self, address: Address) -> None:
+        """Replace the arbiter's record of an IP."""
+        self.set_arbiter_state(addresses=self.arbiter_state.with_addresses(address).addresses)
+
+    def decide(self, **fields: Any) -> None:
+        """Change the arbiter's decision about the IP that follows `eip`."""
+        self.set_address(self.arbiter_state.addresses["eip"].with_decision(**fields))
 
     def request(self, target: str | None = N1, *, force: bool = False) -> None:
         """Create the failover request `r1`, or end it if `target` is None."""
-        self.set_address(request_id=target and "r1", request_target=target, request_force=force)
+        self.decide(request=FailoverRequest("r1", target, force, 0, 0) if target else None)
 
     def fail_aws(self) -> None:
         """Make every call to the arbiter fail."""
         self.errors.update(dict.fromkeys(AWS_TASKS, AwsError("timeout", "no response")))
 
     def set_node(self, instance_id: str, **fields: Any) -> None:
-        """Change the arbiter's state of a node."""
-        nodes = {**self.status.nodes, instance_id: self.status.node(instance_id)._replace(**fields)}
-        self.status = replace(self.status, version=self.status.version + 1, nodes=nodes)
+        """Change the arbiter's record of a node."""
+        nodes = self.arbiter_state.nodes
+        self.set_arbiter_state(nodes={**nodes, instance_id: replace(nodes[instance_id], **fields)})
+
+    def set_report(self, instance_id: str, **fields: Any) -> None:
+        """Change a node's stored report. A first report has no members and no resources."""
+        report = self.arbiter_state.nodes[instance_id].report or _FIRST_REPORT
+        self.set_node(instance_id, report=replace(report, **fields))
 
     def _call(self, task: Task | str) -> None:
         self.calls[task].append(self.now)
@@ -296,22 +322,21 @@ class Node:
         self._call(Task.EVENTBRIDGE)
         self._store(report)
 
-    def call_function(self, report: NodeReport) -> ClusterStatus | None:
+    def call_function(self, report: NodeReport) -> ClusterState | None:
         self._call(Task.FUNCTION_URL)
         if self.is_arbiter_down:
             raise AwsError("http", "status 502")
-        return self.status if self._store(report) else None
+        return self.arbiter_state if self._store(report) else None
 
     def _store(self, report: NodeReport) -> bool:
-        number = report.incarnation, report.seq
-        if self.is_arbiter_down or number <= (self.status.node(N1).last_report or (0, 0)):
+        if self.is_arbiter_down or report.number <= self.stored_number:
             return False
-        self.set_node(N1, name=report.node_name, last_report=number, is_late=False)
+        self.set_node(N1, report=LastReport.from_report(report, self.now_ms()))
         return True
 
-    def get_status(self) -> ClusterStatus:
+    def read_state(self) -> ClusterState:
         self._call(Task.DYNAMODB)
-        return self.status
+        return self.arbiter_state
 
     def close_ipv4_connections(self) -> None:
         self.calls["close"].append(self.now)
@@ -330,14 +355,14 @@ class Node:
     def now_ms(self) -> int:
         return int(self.time() * 1000)
 
-    def locate(self, _address: AddressStatus, /) -> frozenset[str]:
+    def locate(self, _address: Address, /) -> frozenset[str]:
         self._call("locate")
         return self.location
 
     def is_running(self, instance_id: str) -> bool:
         return instance_id not in self.stopped_instances
 
-    def move(self, _address: AddressStatus, node: NodeStatus, *, is_dry_run: bool = False) -> None:
+    def move(self, _address: Address, node: StoredNode, *, is_dry_run: bool = False) -> None:
         self._call("dry_run" if is_dry_run else "move")
         if not is_dry_run:
             self.location = frozenset({node.interface_id})

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 from eip_agent.cluster import ClusterError, EndMove, Move, PublishInstanceId, SetPreference
 from eip_agent.snapshot import Task
-from eip_contract.state import MOVING, SETTLED
+from eip_contract.address import Phase
 
 from tests.unit.agent.harness import N1, N2, Node
 
@@ -141,9 +141,9 @@ def test_preference_is_written_only_when_ec2_has_moved_the_ip() -> None:
     node = Node(fencing=False)
     node.lose()
     node.place(n1="started")
-    node.run(10).set_address(holder=N1, phase=MOVING)
+    node.run(10).decide(holder=N1, phase=Phase.MOVING)
     assert node.run(10).changes == []
-    node.set_address(phase=SETTLED)
+    node.decide(phase=Phase.SETTLED)
     assert node.run(2).changes == [PREFER_N1]
 
 
@@ -196,6 +196,10 @@ def test_preference_is_removed_if_it_is_not_needed(has_fencing: bool) -> None:
 @pytest.mark.parametrize(("holder", "count"), [(N1, 1), (N2, 0)])
 def test_only_one_ip_of_a_service_determines_the_preference(holder: str, count: int) -> None:
     node = Node("n1", fencing=False, resources=("eip", "eip2"))
-    second = replace(node.status.addresses["eip"], resource="eip2", holder=holder)
-    node.status = replace(node.status, addresses={**node.status.addresses, "eip2": second})
+    second = replace(node.arbiter_state.addresses["eip"], resource="eip2").with_decision(
+        holder=holder
+    )
+    node.arbiter_state = replace(
+        node.arbiter_state, addresses={**node.arbiter_state.addresses, "eip2": second}
+    )
     assert len(node.run(10).changes) == count

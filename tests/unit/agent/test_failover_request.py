@@ -32,7 +32,7 @@ def moving() -> Node:
 
 def test_slow_move_changes_the_cluster_only_at_its_beginning_and_end(moving: Node) -> None:
     moving.run(150).place(n1="started")
-    moving.set_address(holder=N1)
+    moving.decide(holder=N1)
     assert (moving.run(2).changes, get_progress(moving)) == ([BEGIN], "moving")
     moving.is_dc_idle = True
     assert get_progress(moving.run(1)) == "done"

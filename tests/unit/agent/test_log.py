@@ -46,5 +46,5 @@ def test_defect_in_a_task_is_logged_with_its_traceback_and_stops_no_report(
 ) -> None:
     node = Node()
     node.errors[Task.SCHEDULER] = KeyError("a defect")
-    assert node.run(60).snapshot.is_status_current
+    assert node.run(60).snapshot.is_arbiter_state_current
     assert capsys.readouterr().err.count('reason="Traceback') == 1

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from eip_agent.cluster import ClusterError, Failure
 from eip_agent.snapshot import Task
-from eip_contract.service import ServiceInstance
+from eip_contract.service import ServiceInstance, ServiceState
 
 from tests.unit.agent.harness import Node
 
@@ -16,7 +16,7 @@ def poll(node: Node, **states: str) -> ServiceInstance:
     The worst state comes last.
     """
     part, state = list(states.items())[-1]
-    instance = ServiceInstance("n1", state, "" if state == "running" else part)
+    instance = ServiceInstance("n1", ServiceState(state), "" if state == "running" else part)
     part_states = {"eip": "running", **states}
     node.set_service(
         parts=tuple(part_states), part_states={"n1": part_states}, instances={"n1": instance}
@@ -29,7 +29,9 @@ def poll(node: Node, **states: str) -> ServiceInstance:
 @pytest.mark.parametrize("state", ["stopped", "starting", "failed"])
 def test_added_resource_does_not_interrupt_the_service(state: str) -> None:
     node = Node("n1").run(1)
-    assert poll(node, app="running", backup=state) == ("n1", "new", "backup")
+    assert poll(node, app="running", backup=state) == ServiceInstance(
+        "n1", ServiceState.NEW, "backup"
+    )
     service = node.run(600).resource.service
     assert service
     assert (service.instances[0].state, service.interrupted_for_ms) == ("new", 0)
@@ -54,7 +56,10 @@ def test_added_clone_stays_new_while_it_runs_only_on_another_node() -> None:
     node.set_service(
         parts=tuple(running),
         part_states={"n1": {**running, "backup": "starting"}, "n2": running},
-        instances={"n1": ServiceInstance("n1", "starting", "backup"), "n2": ServiceInstance("n2")},
+        instances={
+            "n1": ServiceInstance("n1", ServiceState.STARTING, "backup"),
+            "n2": ServiceInstance("n2", ServiceState.RUNNING),
+        },
     )
     assert node.run(1).snapshot.get_instance("eip", "n1").state == "new"
 
@@ -71,7 +76,7 @@ def test_added_resource_does_not_hide_a_crash_loop() -> None:
         node.set_service(failures={"n1": (failure,)})
         poll(node, backup="stopped", app="starting")
         instance = poll(node, app="running", backup="stopped")
-    assert instance == ("n1", "crashing", "app")
+    assert instance == ServiceInstance("n1", ServiceState.CRASHING, "app")
 
 
 def test_resource_stays_new_after_a_failed_poll() -> None:

@@ -7,7 +7,7 @@ from eip_agent.cluster import ClusterError, Failure, Mode
 from eip_agent.recovery import MONITOR_MARGIN_SECONDS
 from eip_agent.report import STEADY_SECONDS
 from eip_agent.snapshot import Task
-from eip_contract.service import ServiceInstance, ServiceStatus
+from eip_contract.service import ServiceInstance, ServiceReport, ServiceState
 
 from tests.unit.agent.harness import Node
 
@@ -37,7 +37,7 @@ def start_crash_loop(interval: float) -> Node:
     return node
 
 
-def get_service(node: Node) -> ServiceStatus:
+def get_service(node: Node) -> ServiceReport:
     assert node.resource.service
     return node.resource.service
 
@@ -55,7 +55,7 @@ def test_resource_is_restarted_until_a_monitor_has_had_time_to_run(
     node = Node(active).run(1)
     crash(node, interval, active, start_seconds=start_seconds)
     service = get_service(node.run(interval + 1))
-    assert service.instances == (ServiceInstance(active, "restarted", "app"),)
+    assert service.instances == (ServiceInstance(active, ServiceState.RESTARTED, "app"),)
     assert service.interrupted_for_ms == 0
     assert node.snapshot.is_serving("eip") == (active == "n1")
     assert get_state(node.run(SLACK_SECONDS), active) == "running"
@@ -206,7 +206,7 @@ def test_failure_of_a_replica_does_not_end_the_crash_loop_of_the_active_node() -
 @pytest.mark.parametrize(("disabled", "expected"), [("eip", "crashing"), ("app", "disabled")])
 def test_disabled_part_hides_only_its_own_crash_loop(disabled: str, expected: str) -> None:
     node = start_crash_loop(60)
-    node.set_service(instances={"n1": ServiceInstance("n1", "disabled", disabled)})
+    node.set_service(instances={"n1": ServiceInstance("n1", ServiceState.DISABLED, disabled)})
     assert get_state(node.run(11)) == expected
 
 

@@ -8,8 +8,8 @@ import pytest
 from eip_agent.aws.http import AwsError
 from eip_agent.cluster import Failure, Service
 from eip_agent.snapshot import Task
-from eip_contract.service import ServiceInstance
-from eip_contract.state import NodeStatus
+from eip_contract.service import ServiceInstance, ServiceState
+from eip_contract.state import Tombstone
 
 from tests.unit.agent.harness import IP, N1, N2, N3, Node
 
@@ -27,7 +27,7 @@ def test_claim_is_pending_until_this_node_is_the_holder(state: str) -> None:
     node = Node().run(1)
     node.place(n1=state)
     assert node.run(0).report.pending_claims == ("eip",)
-    node.set_address(holder=N1)
+    node.decide(holder=N1)
     assert node.run(0.25).report.pending_claims == ()
 
 
@@ -41,7 +41,7 @@ def test_resource_that_also_runs_on_the_holder_is_claimed_when_the_holder_is_unr
 
 def test_replacement_instance_claims_the_ip_from_its_namesake() -> None:
     node = Node()
-    node.status = replace(node.status, nodes={N2: NodeStatus("n1", (1, 1))})
+    node.set_report(N2, node_name="n1")
     node.place(n1="started")
     assert node.run(1).report.pending_claims == ("eip",)
 
@@ -51,14 +51,14 @@ def test_peer_is_suspected_without_a_gap_from_the_loss_of_its_link() -> None:
     node.unreachable = frozenset({"n2"})
     node.run(3).lose()
     node.run(0).run(2)
-    assert [(each.node_name, each.for_ms) for each in node.report.suspects] == [("n2", 5000)]
+    assert node.report.suspects == {"n2": 5000}
     assert (node.report.peers, node.report.absent_peers) == ((N3, N2), (N2,))
 
 
 def test_fencing_states_are_reported_only_while_the_view_is_reliable() -> None:
     node = Node()
-    node.set_cluster(fencing={"n2": "down"})
-    assert node.run(1).report.fencing == {"n2": "down"}
+    node.set_cluster(fencing={"n2": "clean"})
+    assert node.run(1).report.fencing == {"n2": "clean"}
     node.set_cluster(state="pending")
     assert node.run(1).report.fencing == {}
 
@@ -70,7 +70,7 @@ def test_report_is_valid_whatever_a_resource_is_called(name: str) -> None:
     node.set_service(
         parts=("eip", name),
         resource_states={"n1": "started"},
-        instances={"n1": ServiceInstance("n1", "failed", name)},
+        instances={"n1": ServiceInstance("n1", ServiceState.FAILED, name)},
         failures={"n1": (Failure(name, is_start=True),)},
     )
     node.run(20)
@@ -84,14 +84,14 @@ def test_long_lists_are_truncated_but_keep_this_node_and_the_floating_ip() -> No
     node.set_cluster(
         members=dict.fromkeys([*names, "n1"], 1),
         lost=frozenset(name.upper() for name in names),
-        fencing={name.upper(): "down" for name in names},
+        fencing={name.upper(): "clean" for name in names},
         instance_ids=frozenset({N1, *(f"i-{number:017}" for number in range(31))}),
     )
     node.set_service(parts=tuple(names))
     node.place(n1="started", **dict.fromkeys(names, "started"))
     node.ips = (*(f"10.0.0.{number}" for number in range(30)), IP)
     assert IP in (node.run(1).report.public_ips or ())
-    assert "n1" in node.report.pacemaker.members
+    assert "n1" in node.report.members
 
 
 def test_public_ips_are_unknown_while_the_metadata_service_fails() -> None:
@@ -115,7 +115,7 @@ def test_ips_of_one_service_share_a_group() -> None:
 
 def test_ip_that_another_resource_agent_moves_is_reported() -> None:
     node = Node()
-    node.set_address(ip=f"{IP}/32")
+    node.set_address(replace(node.arbiter_state.addresses["eip"], ip=f"{IP}/32"))
     assert node.run(1).report.externally_managed == ()
     node.set_cluster(externally_moved_ips=frozenset({IP}))
     assert node.run(1).report.externally_managed == ("eip",)
@@ -133,12 +133,12 @@ def test_interruption_keeps_counting_while_pacemaker_acts() -> None:
 @pytest.mark.parametrize("stored", [(1000, 7), (9999, 0)], ids=["quick restart", "clock error"])
 def test_report_numbers_overtake_the_number_that_the_arbiter_has(stored: tuple[int, int]) -> None:
     node = Node()
-    node.status = replace(node.status, nodes={N1: NodeStatus("n1", stored)})
+    node.set_report(N1, incarnation=stored[0], seq=stored[1])
     assert node.run(1).report.incarnation == stored[0] + 1
-    assert node.snapshot.is_status_current
+    assert node.snapshot.is_arbiter_state_current
 
 
 def test_report_numbers_overtake_a_tombstone() -> None:
     node = Node()
-    node.status = replace(node.status, tombstones={N1: (9999, 0)})
+    node.set_arbiter_state(tombstones={N1: Tombstone(9999, 0, received_at_ms=0)})
     assert node.run(1).report.incarnation == 10_000

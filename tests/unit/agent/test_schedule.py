@@ -10,7 +10,7 @@ import pytest
 from eip_agent.aws.http import AwsError
 from eip_agent.cluster import ClusterError, Service
 from eip_agent.snapshot import Task
-from eip_contract.state import MOVING
+from eip_contract.address import Phase
 
 from tests.unit.agent.harness import IP, N1, N2, Node
 
@@ -44,12 +44,12 @@ FAULTS: dict[str, tuple[Callable[[Node], object], float]] = {
     "lost peer": (lambda node: node.lose("n3"), 10),
     "link down": (lambda node: setattr(node, "unreachable", frozenset({"n3"})), 1),
     "refused claim": (lambda node: node.place(n1="started"), 1),
-    "contested": (lambda node: node.set_address(holder=N1, is_contested=True), 1),
-    "unfinished move": (lambda node: node.set_address(phase=MOVING), 1),
+    "contested": (lambda node: node.decide(holder=N1, split_brain_claimant=N2), 1),
+    "unfinished move": (lambda node: node.decide(phase=Phase.MOVING), 1),
     "endless transition": (lambda node: node.set_cluster(is_in_transition=True), 10),
     "changing attribute": (lambda node: setattr(node, "is_churning", True), 10),
     "missing resource": (lambda node: node.set_cluster(services={"eip": Service(error="x")}), 10),
-    "no IP": (lambda node: setattr(node, "status", replace(node.status, addresses={})), 10),
+    "no IP": (lambda node: setattr(node, "status", replace(node.arbiter_state, addresses={})), 10),
     "request": (Node.request, 1),
     "request for the peer": (lambda node: node.request(N2), 10),
 }
@@ -69,7 +69,7 @@ def test_lasting_fault_makes_no_task_spin_or_starve(fault: str) -> None:
     sent = counts.pop(Task.FUNCTION_URL), counts.pop(Task.EVENTBRIDGE)
     assert max(sent) <= 40 / interval_seconds <= sum(sent)
     assert counts.pop(Task.DYNAMODB) <= 41
-    assert node.now - max(node.snapshot.status_read_at, *node.calls[Task.DYNAMODB], 0) <= 5
+    assert node.now - max(node.snapshot.state_read_at, *node.calls[Task.DYNAMODB], 0) <= 5
     assert all(4 <= count <= 81 for count in counts.values()), counts
     for earlier, later in pairwise(node.reports):
         start, end = (node.reported_at[each.incarnation, each.seq] for each in (earlier, later))
@@ -91,7 +91,7 @@ def test_lost_report_is_repeated_within_three_seconds() -> None:
     node.place()
     node.run(0).is_arbiter_down = False
     lost = node.report.incarnation, node.report.seq
-    assert (node.run(3).status.node(N1).last_report or lost) > lost
+    assert node.run(3).stored_number > lost
 
 
 def test_urgent_report_uses_only_the_function_url_if_that_works() -> None:
@@ -151,7 +151,7 @@ def test_slow_predictions_take_a_tenth_of_the_time_at_most() -> None:
 
 def test_arrival_of_the_ip_is_noticed_within_a_second_and_closes_the_connections() -> None:
     node = Node().run(1)
-    node.set_address(holder=N1)
+    node.decide(holder=N1)
     node.place(n1="started")
     node.run(3).ips = (IP,)
     node.calls.clear()

@@ -6,8 +6,7 @@ from dataclasses import replace
 
 import pytest
 from eip_agent.cluster import ClusterError, Mode
-from eip_agent.snapshot import Task, record_status
-from eip_contract.state import NodeStatus
+from eip_agent.snapshot import Task, record_arbiter_state
 
 from tests.unit.agent.harness import N1, N2, Node
 
@@ -21,13 +20,13 @@ def test_failed_poll_is_reported_as_unknown_immediately(active: str, error: Exce
     node.errors[Task.CLUSTER] = error
     node.set_cluster()
     node.run(0)
-    assert (node.report.pacemaker.state, node.report.pacemaker.members) == ("unknown", ())
+    assert (node.report.pacemaker_state, node.report.members) == ("unknown", ())
     assert (node.resource.state, node.resource.service) == ("unknown", None)
     assert not node.resource.is_presumed_stopped
-    assert node.status.node(N1).last_report == (node.report.incarnation, node.report.seq)
+    assert node.stored_number == node.report.number
 
     node.errors.clear()
-    assert node.run(1).report.pacemaker.state == "online"
+    assert node.run(1).report.pacemaker_state == "online"
 
 
 def test_poll_that_hangs_stops_no_report_and_is_unknown_after_30_seconds() -> None:
@@ -35,7 +34,7 @@ def test_poll_that_hangs_stops_no_report_and_is_unknown_after_30_seconds() -> No
     node.delays[Task.CLUSTER] = 60
     node.set_cluster()
     node.run(0)
-    states = [(each.pacemaker.age_ms, each.resources["eip"].state) for each in node.reports]
+    states = [(each.age_ms, each.resources["eip"].state) for each in node.reports]
     assert max(age for age, state in states if state == "started") <= 30_000
     assert len([age for age, state in states if state == "unknown"]) > 20
 
@@ -126,18 +125,19 @@ def test_service_is_not_interrupted_unless_it_is_known_to_be_down(app: str) -> N
 
 def test_older_state_is_ignored_unless_the_table_is_new() -> None:
     node = Node("n1").run(1)
-    node.set_address(holder=N2)
-    older = replace(node.status, version=1)
-    assert record_status(node.snapshot, older, node.now).is_holder("eip")
-    assert not record_status(node.snapshot, replace(older, table_id="b"), node.now).is_holder("eip")
+    node.decide(holder=N2)
+    older = replace(node.arbiter_state, version=1)
+    assert record_arbiter_state(node.snapshot, older, node.now).is_holder("eip")
+    assert not record_arbiter_state(
+        node.snapshot, replace(older, table_id="b"), node.now
+    ).is_holder("eip")
 
 
 def test_report_that_arrived_late_does_not_confirm_contact_with_the_arbiter() -> None:
     node = Node().run(1)
     node.is_arbiter_down = True
     node.run(15)
-    late = NodeStatus("n1", (node.report.incarnation, node.report.seq), is_late=True)
-    node.status = replace(node.status, nodes={N1: late})
-    assert not node.run(1).snapshot.is_status_current
+    node.set_report(N1, incarnation=node.report.incarnation, seq=node.report.seq, delay_ms=5_001)
+    assert not node.run(1).snapshot.is_arbiter_state_current
     node.is_arbiter_down = False
-    assert node.run(2).snapshot.is_status_current
+    assert node.run(2).snapshot.is_arbiter_state_current

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -46,8 +45,8 @@ PROBLEMS: dict[str, Callable[[Node], object]] = {
     "cluster: a  [2Jb": lambda node: node.errors.update(
         {Task.CLUSTER: ClusterError("a\n\x1b[2Jb")}
     ),
-    "the arbiter knows no floating IP that follows eip": lambda node: setattr(
-        node, "status", replace(node.status, addresses={})
+    "the arbiter knows no floating IP that follows eip": lambda node: node.set_arbiter_state(
+        addresses={}
     ),
 }
 

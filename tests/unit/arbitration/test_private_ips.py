@@ -2,21 +2,20 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from itertools import combinations, product
 from typing import Any
 
 import pytest
 from eip_arbiter.arbitration.private_ips import choose_private_ips
-from eip_arbiter.decision.models import Address, Node
-from eip_contract.state import ElasticIp
+from eip_contract.address import Address, Decision, ElasticIp
+from eip_contract.state import Node
 
 from tests.support.builders import last_report
 
 NEW = Address("eip", ElasticIp("eipalloc-1", 1), "203.0.113.1")
-ACTIVE = replace(NEW, holder="i-1", rule="no-active-node")
+ACTIVE = NEW.with_decision(holder="i-1", rule="no-active-node")
 SECOND = Address(
-    "api", ElasticIp("eipalloc-2", 2), "203.0.113.2", holder="i-2", rule="no-active-node"
+    "api", ElasticIp("eipalloc-2", 2), "203.0.113.2", Decision(holder="i-2", rule="no-active-node")
 )
 
 
@@ -65,7 +64,9 @@ def test_association_by_another_resource_agent_outweighs_the_tag_and_the_stored_
 @pytest.mark.parametrize("holder", ["i-1", "i-2"])
 def test_tag_cannot_take_the_private_ip_of_another_elastic_ip(holder: str) -> None:
     node = make_node("pab", tagged_private_ips={"api": "a"})
-    chosen = choose_private_ips(node, make_node("pab"), [replace(ACTIVE, holder=holder), SECOND])
+    chosen = choose_private_ips(
+        node, make_node("pab"), [ACTIVE.with_decision(holder=holder), SECOND]
+    )
     assert chosen.private_ips == tuple("pab")
     assert chosen.tag_errors
 

@@ -14,6 +14,9 @@ from eip_contract.report import ReportRejected, parse_report
 from hypothesis import given
 from hypothesis import strategies as st
 
+from tests.support import report_mutations
+from tests.support.report_mutations import Mutation
+
 EVENTS = Path(__file__).parents[3] / "events"
 SCHEMA = json.loads((EVENTS / "node-report.schema.json").read_text())
 ACCEPTED = sorted((EVENTS / "accepted").glob("*.json"))
@@ -27,7 +30,7 @@ def load(path: Path) -> Any:
 
 def test_accepted_and_rejected_samples_exist() -> None:
     assert len(ACCEPTED) >= 10
-    assert len(REJECTED) >= 25
+    assert len(REJECTED) >= 3
 
 
 @pytest.mark.parametrize("path", ACCEPTED, ids=lambda p: p.stem)
@@ -35,12 +38,7 @@ def test_accepted_sample_is_parsed_and_serialized_without_loss(path: Path) -> No
     event = load(path)
     VALIDATOR.validate(event["detail"])
     report = parse_envelope(event).report
-    serialized = report.to_detail()
-    VALIDATOR.validate(serialized)
-    assert parse_report(serialized) == report
-    assert {k: event["detail"][k] for k in serialized if k != "pacemaker"} == {
-        k: v for k, v in serialized.items() if k != "pacemaker"
-    }
+    assert report.to_detail() == event["detail"]
 
 
 @pytest.mark.parametrize("path", REJECTED, ids=lambda p: p.stem)
@@ -53,21 +51,31 @@ def test_rejected_sample_is_rejected_for_its_stated_reason(path: Path) -> None:
     assert str(caught.value).isprintable()
 
 
-@pytest.mark.parametrize("path", REJECTED, ids=lambda p: p.stem)
-def test_schema_rejects_each_report_body_that_the_parser_rejects(path: Path) -> None:
-    sample = load(path)
-    detail = sample["event"].get("detail")
-    in_envelope = sample["reason"] == "identity" or path.stem == "other-detail-type"
-    # JSON Schema cannot compare two properties, so only the parser rejects that sample.
-    if in_envelope or path.stem == "pending-claim-of-unlisted-resource":
-        return
-    # JSON Schema distinguishes 1 from true, so the parser must distinguish them too.
-    assert not VALIDATOR.is_valid(detail)
+@pytest.mark.parametrize("mutation", report_mutations.REJECTED, ids=str)
+def test_mutated_event_is_rejected_with_a_printable_message(mutation: Mutation) -> None:
+    with pytest.raises(ReportRejected) as caught:
+        parse_envelope(mutation.apply())
+    assert caught.value.reason == mutation.result
+    assert str(caught.value).isascii()
+    assert str(caught.value).isprintable()
+
+
+@pytest.mark.parametrize("mutation", report_mutations.REJECTED_BY_SCHEMA, ids=str)
+def test_schema_rejects_each_report_body_that_the_parser_rejects(mutation: Mutation) -> None:
+    assert not VALIDATOR.is_valid(mutation.apply().get("detail"))
+
+
+@pytest.mark.parametrize("mutation", report_mutations.TOLERATED, ids=str)
+def test_report_is_kept_without_an_invalid_value_that_only_informs(mutation: Mutation) -> None:
+    event = mutation.apply()
+    VALIDATOR.validate(event["detail"])
+    expected = mutation._replace(value=mutation.result).apply()
+    assert parse_envelope(event).report.to_detail() == expected["detail"]
 
 
 def test_rejection_lists_all_invalid_fields() -> None:
-    detail = load(ACCEPTED[0])["detail"] | {"seq": "x", "pacemaker": "up", "node_name": ""}
-    with pytest.raises(ReportRejected, match=r"node_name.*seq.*pacemaker"):
+    detail = load(ACCEPTED[0])["detail"] | {"seq": "x", "pacemaker_state": "up", "node_name": ""}
+    with pytest.raises(ReportRejected, match=r"node_name.*seq.*pacemaker_state"):
         parse_report(detail)
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -17,8 +16,8 @@ from eip_arbiter.arbitration.notifications import (
     PROBLEM_RESOLVED,
     SOURCE,
 )
-from eip_arbiter.decision.models import Phase
 from eip_arbiter.decision.steps import Step
+from eip_contract.address import Location, Phase
 
 from tests.support.builders import N2, NOW, address, snapshot
 
@@ -28,7 +27,7 @@ SAMPLES = sorted((EVENTS / "notifications").glob("*.json"))
 GRANTED = address(
     holder=N2, term=8, phase=Phase.MOVING, changed_at_ms=NOW, rule="active-node-silent"
 )
-MOVED = Step(replace(GRANTED, phase=Phase.SETTLED, changed_at_ms=NOW + 41))
+MOVED = Step(GRANTED.with_decision(phase=Phase.SETTLED, changed_at_ms=NOW + 41))
 
 
 def load_strict_schema(detail_type: str) -> jsonschema.Draft202012Validator:
@@ -67,6 +66,6 @@ def test_move_notification_includes_both_nodes_and_the_duration() -> None:
 
 
 def test_move_from_outside_the_cluster_has_no_source_node() -> None:
-    state = snapshot(at=replace(GRANTED, interface_id="eni-99999999999999999"))
+    state = snapshot(at=GRANTED.with_observed(location=Location("eni-99999999999999999")))
     foreign = notifications.build_move_notification(state, MOVED)
     assert foreign.detail["from"] is None

@@ -7,7 +7,7 @@ from typing import Any
 
 import jsonschema
 import pytest
-from eip_arbiter.api.commands import MAX_SILENCE_DAYS
+from eip_arbiter.api.administration import MAX_SILENCE_DAYS
 from eip_arbiter.api.handler import ACTIONS
 from eip_arbiter.api.requests import RefusedError
 from eip_arbiter.api.validation import ACTION_SCHEMAS, SCHEMA, validate_request

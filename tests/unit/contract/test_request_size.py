@@ -4,35 +4,28 @@ from __future__ import annotations
 
 import base64
 import json
-from typing import Any
+import re
+from collections.abc import Mapping
+from enum import Enum
+from typing import Annotated, Any, get_args, get_origin
 from unittest.mock import Mock
 
 import pytest
-from eip_contract import envelope
-from eip_contract.fencing import FENCING_STATES
+from eip_contract import envelope, validation
+from eip_contract.records import MaxEntries, list_fields
 from eip_contract.report import (
-    MAX_DURATION_MS,
-    MAX_NODES,
-    MAX_PUBLIC_IPS,
-    MAX_REPORT_INTERVAL_MS,
-    MAX_RESOURCES,
-    PACEMAKER_STATES,
-    QUORUM_MODES,
-    REQUEST_STATES,
-    RESOURCE_STATES,
     NodeReport,
-    PacemakerStatus,
     ReportRejected,
-    RequestProgress,
-    ResourceState,
-    Suspect,
 )
-from eip_contract.service import MAX_SERVICE_ENTRIES, SERVICE_STATES, ServiceInstance, ServiceStatus
-from eip_contract.validation import MAX_COUNTER
-
-from tests import ROOT
 
 ACCOUNT, INSTANCE = "123456789012", "i-0123456789abcdef0"
+LONGEST_STRINGS = {
+    validation.NAME_PATTERN: "{:064}",
+    validation.RESOURCE_NAME_PATTERN: "{:0120}",
+    validation.INSTANCE_ID_PATTERN: INSTANCE,
+    validation.IPV4_PATTERN: "255.255.255.255",
+    validation.TEXT_PATTERN: '"' * 120,  # JSON escapes each quote, which doubles the length.
+}
 
 
 def build_request(body: str, is_base64: bool) -> dict[str, Any]:
@@ -44,72 +37,38 @@ def build_request(body: str, is_base64: bool) -> dict[str, Any]:
     }
 
 
-def build_largest_report() -> NodeReport:
-    """Return a report in which every field is set, and every list and string is at its limit."""
-    name, subject = "n" * 64, "s" * 120
-    text = '"' * 120  # JSON escapes each quote, which doubles the length.
-    nodes = tuple(f"{index:064}" for index in range(MAX_NODES))
-    resources = tuple(f"{index:064}" for index in range(MAX_RESOURCES))
-    instance = ServiceInstance(name, max(SERVICE_STATES, key=len), subject)
-    service = ServiceStatus(
-        instances=(instance,) * MAX_SERVICE_ENTRIES,
-        active_on=(name,) * MAX_SERVICE_ENTRIES,
-        resources=(subject,) * MAX_SERVICE_ENTRIES,
-        interrupted_for_ms=MAX_COUNTER,
-    )
-    resource = ResourceState(
-        state=max(RESOURCE_STATES, key=len),
-        for_ms=MAX_DURATION_MS,
-        group=name,
-        service=service,
-        could_run=False,
-        failed_resource=subject,
-        is_missing=True,
-        is_presumed_stopped=True,
-        fallback_moved_at_ms=MAX_COUNTER,
-    )
-    return NodeReport(
-        cluster_id=name,
-        node_name=name,
-        instance_id=INSTANCE,
-        agent_version=name,
-        incarnation=MAX_COUNTER,
-        seq=MAX_COUNTER,
-        next_report_within_ms=MAX_REPORT_INTERVAL_MS,
-        pacemaker=PacemakerStatus(
-            state=max(PACEMAKER_STATES, key=len),
-            quorate=False,
-            quorum_mode=max(QUORUM_MODES, key=len),
-            members=nodes,
-            age_ms=MAX_DURATION_MS,
-        ),
-        suspects=tuple(Suspect(node, MAX_DURATION_MS) for node in nodes),
-        resources=dict.fromkeys(resources, resource),
-        pending_claims=resources,
-        health_failures=(text,) * MAX_RESOURCES,
-        public_ips=("255.255.255.255",) * MAX_PUBLIC_IPS,
-        request=RequestProgress(name, max(REQUEST_STATES, key=len), text),
-        peers=(INSTANCE,) * MAX_NODES,
-        corosync_cluster=name,
-        externally_managed=resources,
-        absent_peers=(INSTANCE,) * MAX_NODES,
-        fencing=dict.fromkeys(nodes, max(FENCING_STATES, key=len)),
-        has_fallback=True,
-        fallback_error=text,
-    )
+def build_largest_value(hint: Any, limits: tuple[Any, ...] = (), number: int = 0) -> Any:
+    """Return the longest valid value of a type. `number` makes the keys of a mapping distinct."""
+    origin, arguments = get_origin(hint), get_args(hint)
+    if origin is Annotated:
+        return build_largest_value(arguments[0], (*arguments[1:], *limits), number)
+    if origin in (tuple, Mapping):
+        (count,) = (limit.count for limit in limits if isinstance(limit, MaxEntries))
+        entries = [build_largest_value(arguments[0], number=each) for each in range(count)]
+        if origin is tuple:
+            return tuple(entries)
+        return dict.fromkeys(entries, build_largest_value(arguments[1]))
+    if origin is not None:  # An optional value.
+        return build_largest_value(arguments[0], limits, number)
+    return build_largest_instance(hint, limits, number)
 
 
-def test_largest_report_has_every_property_of_the_schema() -> None:
-    properties = json.loads((ROOT / "events/node-report.schema.json").read_text())["properties"]
-    detail = build_largest_report().to_detail()
-    assert detail.keys() == properties.keys()
-    resource, *_ = detail["resources"].values()
-    assert resource.keys() == properties["resources"]["additionalProperties"]["properties"].keys()
+def build_largest_instance(hint: Any, limits: tuple[Any, ...], number: int) -> Any:
+    if hint is str:
+        (pattern,) = (limit for limit in limits if isinstance(limit, re.Pattern))
+        return LONGEST_STRINGS[pattern].format(number)
+    if hint is int:
+        return limits[0][-1]
+    if hint is bool:
+        return True
+    if issubclass(hint, Enum):
+        return max(hint, key=lambda member: len(member.value))
+    return hint(**{each.name: build_largest_value(each.hint) for each in list_fields(hint)})
 
 
 @pytest.mark.parametrize("is_base64", [False, True])
 def test_largest_valid_report_is_accepted(is_base64: bool) -> None:
-    report = build_largest_report()
+    report = build_largest_value(NodeReport)
     request = build_request(json.dumps(report.to_detail()), is_base64)
     assert envelope.parse_url_request(request, ACCOUNT).report == report
 

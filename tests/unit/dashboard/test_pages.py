@@ -12,12 +12,13 @@ from typing import Any
 import pytest
 from eip_arbiter.dashboard.components import STYLE
 from eip_arbiter.dashboard.pages import MAX_OVERVIEW_CLUSTERS
-from eip_arbiter.decision.models import HistoryEntry, Membership
 from eip_arbiter.health.checker import ClusterRecord
 from eip_arbiter.health.models import MAX_RUN_GAP_MS, CheckResult
 from eip_arbiter.ports import StoreError
-from eip_contract.report import ResourceState
-from eip_contract.service import ServiceInstance, ServiceStatus
+from eip_contract.history import HistoryEntry
+from eip_contract.report import ResourceReport, ResourceState
+from eip_contract.service import ServiceInstance, ServiceReport, ServiceState
+from eip_contract.state import Membership
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -177,7 +178,7 @@ def test_overview_is_small_for_300_clusters_and_below_lambda_limit_for_any_numbe
 def test_cluster_with_two_addresses_has_a_row_for_each() -> None:
     record = build_cluster("pair")
     assert record.state is not None
-    second = replace(address(), resource="db", ip="203.0.113.99", holder=N2)
+    second = replace(address(), resource="db", ip="203.0.113.99").with_decision(holder=N2)
     addresses = {**record.state.addresses, "db": second}
     record = replace(record, state=replace(record.state, addresses=addresses))
     overview = page(build_fleet(record, *build_healthy_clusters(1)))
@@ -326,7 +327,7 @@ def test_history_links_lead_to_the_oldest_entry_and_pages_survive_a_refresh() ->
 
 
 def reporting(state: str, **fields: Any) -> dict[str, Any]:
-    return {"resources": {"eip": ResourceState(state, 60_000, **fields)}}
+    return {"resources": {"eip": ResourceReport(ResourceState(state), 60_000, **fields)}}
 
 
 @pytest.mark.parametrize(
@@ -340,7 +341,8 @@ def reporting(state: str, **fields: Any) -> dict[str, Any]:
         (reporting("stopped"), reporting("starting"), ("not serving", "starting: eip")),
         (
             reporting(
-                "started", service=ServiceStatus((ServiceInstance("n1", "failed", "nginx"),))
+                "started",
+                service=ServiceReport((ServiceInstance("n1", ServiceState.FAILED, "nginx"),)),
             ),
             reporting("stopped", could_run=False, failed_resource="db"),
             ("failed: nginx", "failed: db"),

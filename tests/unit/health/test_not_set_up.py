@@ -7,8 +7,9 @@ from typing import Any
 
 import pytest
 from eip_arbiter.api.queries import format_summary
-from eip_arbiter.decision.models import HOUR_MS, Node
+from eip_arbiter.decision.policy import HOUR_MS
 from eip_arbiter.reconciler.alerts import update_alerts
+from eip_contract.state import Node
 
 from tests.support.builders import NOW
 from tests.unit.health.test_problems import assess, list_kinds, n1, n2
@@ -25,9 +26,7 @@ def with_old_agent(node: Node) -> Node:
 NOT_SET_UP = {
     "old agent": assess(with_old_agent(n1()), with_old_agent(n2())),
     "no resource": assess(n1(**MISSING), n2(**MISSING), at=NEVER_GRANTED),
-    "unassociated IP": assess(
-        n1(**MISSING), n2(**MISSING), at={**NEVER_GRANTED, "interface_id": None}
-    ),
+    "unassociated IP": assess(n1(**MISSING), n2(**MISSING), at={**NEVER_GRANTED, "location": None}),
 }
 
 

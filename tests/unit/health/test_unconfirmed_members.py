@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from eip_arbiter.decision.models import Membership, Node
 from eip_arbiter.health.checker import ClusterHealth
-from eip_contract.service import ServiceInstance, ServiceStatus
+from eip_contract.service import ServiceInstance, ServiceReport, ServiceState
+from eip_contract.state import Membership, Node
 
 from tests.support.builders import N1, N2, N3, PUBLIC_IP, with_ec2_state
 from tests.unit.health.test_problems import DISABLED, assess, n1, n2
@@ -21,11 +21,14 @@ CASES: dict[str, tuple[tuple[Node, ...], dict[str, Any]]] = {
     "service disabled": (OFF, DISABLED),
     "resource missing": (SILENT, {"is_missing": True, "members": ("n1", "n3")}),
     "maintenance mode": (SILENT, {"pacemaker_state": "maintenance", "members": ("n3",)}),
-    "sees the service": (SILENT, {"service": ServiceStatus((ServiceInstance("n1"),))}),
+    "sees the service": (
+        SILENT,
+        {"service": ServiceReport((ServiceInstance("n1", ServiceState.RUNNING),))},
+    ),
     "has the service and the IP": (OFF, {"state": "started", "public_ips": (PUBLIC_IP,)}),
     "ready to take over": ((n1(), n2(pacemaker_state="standby")), {}),
     "has lost the active node": (HEALTHY, {"members": ("n3",), "suspects": {"n1": 4_000}}),
-    "sees a stopped service": ((n1(ago_ms=90_000), n2()), {"service": ServiceStatus()}),
+    "sees a stopped service": ((n1(ago_ms=90_000), n2()), {"service": ServiceReport()}),
     "fencing has failed": (HEALTHY, {"fencing": {"n1": "failed"}}),
     "not set up": (HEALTHY, {"externally_managed": ("eip",)}),
 }

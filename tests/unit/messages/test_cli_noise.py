@@ -19,12 +19,13 @@ import pytest
 from eip_arbiter.api.handler import ApiHandler, dispatch
 from eip_arbiter.api.requests import Dependencies
 from eip_arbiter.arbitration.arbiter import Arbiter
-from eip_arbiter.decision.models import FailureKind
 from eip_arbiter.ports import Ec2Error
 from eip_arbiter_cli import moves
 from eip_arbiter_cli.__main__ import main
 from eip_arbiter_cli.client import ControlPlane, ExitCode
-from eip_contract.report import RequestProgress
+from eip_contract.address import FailureKind
+from eip_contract.records import to_map
+from eip_contract.report import RequestProgress, RequestState
 
 from tests.simulation.model.memory_store import MemoryStore
 from tests.support.builders import NOW, POLICY, node_report
@@ -98,7 +99,7 @@ class FakeStack(MemoryFleetStore):
 
 
 def progress(state: str) -> RequestProgress:
-    return RequestProgress(REQUEST_ID, state, "details from the agent")
+    return RequestProgress(REQUEST_ID, RequestState(state), "details from the agent")
 
 
 @dataclass(frozen=True)
@@ -187,7 +188,7 @@ def run_scenario(
     assert exit_info.value.code == scenario.status, output
     assert scenario.prints in output
     assert len(re.findall(r"(?m)^ +\d+ s  ", output)) == scenario.progress_lines, output
-    facts = [entry.facts.to_json() for entry in stack.store.history.values()]
+    facts = [to_map(entry.facts) for entry in stack.store.history.values()]
     outcomes = (f["request_outcome"] for f in facts if f.get("ended_request_id") == REQUEST_ID)
     assert next(outcomes, None) == scenario.request_outcome
     return stack.exchanges

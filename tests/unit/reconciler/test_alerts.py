@@ -9,11 +9,12 @@ import pytest
 from eip_arbiter.arbitration.notifications import PROBLEM_OPENED, Notification
 from eip_arbiter.aws.mailer import MAX_SUBJECT_CHARS, format_email
 from eip_arbiter.config import Settings
-from eip_arbiter.decision.models import HOUR_MS, ClusterState, Node
+from eip_arbiter.decision.policy import HOUR_MS
 from eip_arbiter.health.checker import HealthChecker
 from eip_arbiter.health.models import CheckResult
 from eip_arbiter.reconciler.alerts import update_alerts
-from eip_contract.report import ResourceState
+from eip_contract.report import ResourceReport, ResourceState
+from eip_contract.state import ClusterState, Node
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -134,9 +135,12 @@ def test_outage_of_a_second_ip_updates_the_alert_and_both_must_recover(checks: C
     def run(*failed: str) -> list[str]:
         running = resource(1, {"state": "started"}, for_ms=60_000)
         states = {
-            name: ResourceState("failed", 60_000) if name in failed else running for name in TWO_IPS
+            name: ResourceReport(ResourceState.FAILED, 60_000) if name in failed else running
+            for name in TWO_IPS
         }
-        ready = dict.fromkeys(TWO_IPS, ResourceState("stopped", 60_000, could_run=True))
+        ready = dict.fromkeys(
+            TWO_IPS, ResourceReport(ResourceState.STOPPED, 60_000, could_run=True)
+        )
         nodes = n1(resources=states, public_ips=None), n2(resources=ready)
         return checks.run(1, nodes, addresses=TWO_IPS)
 

@@ -6,7 +6,7 @@
     n1: {next_within: 1 s, resources: {eip: started for 60 s}, lost: {n2: 9 s},
          challenging_for: 9 s, fencing: {n2: failed}}
     n2: {next_within: 250 ms, resources: {eip: starting for 500 ms}, pending_claims: [eip],
-         lost: {n1: 9 s}, challenging_for: 9 s, fencing: {n1: down}}
+         lost: {n1: 9 s}, challenging_for: 9 s, fencing: {n1: clean}}
   addresses: {eip: {holder: n1}}
   expect: {rule: fenced, kind: grant, to: n2, call: move}
   message: "n2 gets 203.0.113.10 (eip): Pacemaker has fenced n1"
@@ -22,7 +22,7 @@
 - name: both-nodes-have-fenced-each-other
   description: Neither node has won, and the IP must not move back and forth.
   extends: fenced-holder-keeps-reporting
-  changes: {nodes.n1.fencing.n2: down}
+  changes: {nodes.n1.fencing.n2: clean}
   near_miss: true
   expect: {rule: split-brain, kind: update}
   message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
@@ -71,7 +71,7 @@
 - name: request-target-was-fenced
   description: A grant would make the IP move back and forth until the request times out.
   extends: request-target-awaits-fencing
-  changes: {nodes.n2.fencing.n1: down}
+  changes: {nodes.n2.fencing.n1: clean}
   near_miss: true
   expect: {rule: split-brain, kind: update}
   message: "n2 keeps 203.0.113.10 (eip): it is still reporting, although n1 runs the service too (split-brain)"

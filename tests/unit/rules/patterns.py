@@ -12,10 +12,11 @@ from itertools import product
 from typing import Any
 
 from eip_arbiter.arbitration.arbiter import Arbiter
-from eip_arbiter.decision.models import Address, ClusterState, Node, Phase, Policy
-from eip_arbiter.ports import Association
-from eip_contract.report import NodeReport, PacemakerStatus, ResourceState, Suspect
-from eip_contract.state import ElasticIp
+from eip_arbiter.decision.policy import Policy
+from eip_arbiter.ports import Association, TaggedAddress
+from eip_contract.address import ElasticIp, Location, Phase
+from eip_contract.report import NodeReport, NodeState, QuorumMode, ResourceReport, ResourceState
+from eip_contract.state import ClusterState, Node
 
 from tests.simulation.model.memory_store import MemoryStore
 from tests.support.fake_notifier import NullNotifier
@@ -139,13 +140,15 @@ class _Region:
     def locate(self, _elastic_ip: ElasticIp) -> Association | None:
         if self.interface_id is None:
             return None
-        return Association("eipassoc-1", self.interface_id, f"10.0.0.{self.interface_id[-1]}")
+        return Association(
+            Location(self.interface_id), "eipassoc-1", f"10.0.0.{self.interface_id[-1]}"
+        )
 
     def describe_node(self, instance: str) -> tuple[str, Node]:
         return "web", Node(instance, f"eni-{instance[-1]}", (f"10.0.0.{instance[-1]}",))
 
-    def describe_addresses(self, _cluster: str) -> tuple[Address, ...]:
-        return (Address("eip", ElasticIp("eipalloc-1", 0), "203.0.113.1"),)
+    def describe_addresses(self, _cluster: str) -> tuple[TaggedAddress, ...]:
+        return (TaggedAddress("eip", ElasticIp("eipalloc-1", 0), "203.0.113.1"),)
 
     def __getattr__(self, _name: str) -> Any:
         return lambda *_, **__: None
@@ -183,23 +186,23 @@ class PatternRunner:
     def _send_report(self, name: str, pattern: Pattern, for_ms: int, *, is_claiming: bool) -> None:
         self._seq += 1
         known = pattern.state != "missing"
-        pacemaker_status = PacemakerStatus(
-            pattern.pacemaker, pattern.quorate, pattern.quorum_mode, pattern.members
-        )
         report = NodeReport(
-            "web",
-            name,
-            IDS[name],
-            "0.5.0",
-            5,
-            self._seq,
-            pattern.within_ms,
-            pacemaker_status,
-            tuple(Suspect(peer, for_ms) for peer in pattern.suspects),
-            {"eip": ResourceState(pattern.state, for_ms)} if known else {},
-            ("eip",) if is_claiming and known else (),
-            pattern.health_failures,
-            None,
+            cluster_id="web",
+            instance_id=IDS[name],
+            node_name=name,
+            incarnation=5,
+            seq=self._seq,
+            next_report_within_ms=pattern.within_ms,
+            pacemaker_state=NodeState(pattern.pacemaker),
+            quorate=pattern.quorate,
+            quorum_mode=QuorumMode(pattern.quorum_mode),
+            members=pattern.members,
+            suspects=dict.fromkeys(pattern.suspects, for_ms),
+            resources={"eip": ResourceReport(ResourceState(pattern.state), for_ms)}
+            if known
+            else {},
+            pending_claims=("eip",) if is_claiming and known else (),
+            health_failures=pattern.health_failures,
         )
         self._arbiter.on_report(report, self.now)
 
@@ -219,7 +222,7 @@ class PatternRunner:
             self._send_report(name, pattern, self.now - begin, is_claiming=name == "n2")
             due[name] += pattern.within_ms + (HOLDER_DELAY_MS if name == "n1" else 0)
             address = self._state.addresses["eip"]
-            if address.holder == IDS["n2"] and address.phase is Phase.SETTLED:
+            if address.decision.holder == IDS["n2"] and address.decision.phase is Phase.SETTLED:
                 return self.now - begin
 
     @property

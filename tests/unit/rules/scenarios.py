@@ -20,8 +20,8 @@ from typing import Any
 import yaml
 from eip_arbiter.decision import decide
 from eip_arbiter.decision.context import RuleContext
-from eip_arbiter.decision.models import ClusterState, Membership
 from eip_arbiter.decision.steps import Call, Step, record_location
+from eip_contract.state import ClusterState, Membership
 
 from tests.support.builders import NOW, POLICY
 from tests.unit.rules.state_parser import parse_address, parse_node, take_choice
@@ -86,10 +86,10 @@ class Scenario:
         step = decide(self.state, self.resource, POLICY, NOW)
         if step.call is not Call.LOCATE or not self.ec2_shows:
             return self.state
-        interfaces = {key: self.state.nodes[each].interface_id for each, key in self.keys.items()}
-        interface_id = interfaces.get(self.ec2_shows)
+        locations = {key: self.state.nodes[each].location for each, key in self.keys.items()}
+        location = locations.get(self.ec2_shows)
         context = RuleContext(self.state, step.address, POLICY, NOW)
-        result = record_location(context, interface_id, "eipassoc-new" if interface_id else None)
+        result = record_location(context, location, "eipassoc-new" if location else None)
         return self.state.with_addresses(result.address)
 
 
@@ -203,6 +203,6 @@ def run_scenario(scenario: Scenario) -> Outcome:
     """Return the actual decision for a scenario, for comparison with the expected one."""
     before, step = scenario.get_state_after_lookup().addresses[scenario.resource], scenario.decide()
     kind, to = "keep" if step.address == before else "update", None
-    if step.address.term > before.term:
-        kind, to = "grant", scenario.keys[step.address.holder or ""]
+    if step.address.decision.term > before.decision.term:
+        kind, to = "grant", scenario.keys[step.address.decision.holder or ""]
     return Outcome(step.rule.value, kind, step.message, to, step.call.value if step.call else None)

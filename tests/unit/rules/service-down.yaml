@@ -60,7 +60,7 @@
 - name: fenced-node-runs-the-service
   description: n1 has fenced n2, so the running service of n2 does not count.
   extends: service-is-down-behind-the-followed-resource
-  changes: {nodes.n1.fencing: {n2: down}}
+  changes: {nodes.n1.fencing: {n2: clean}}
   expect: {rule: split-brain, kind: update}
   message: "n1 keeps 203.0.113.10 (eip): it is still reporting, although n2 runs the service too (split-brain)"
 

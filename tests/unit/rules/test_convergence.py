@@ -13,10 +13,10 @@ import pytest
 from eip_arbiter.arbitration.arbiter import MAX_STEPS
 from eip_arbiter.decision import ranking, steps
 from eip_arbiter.decision.context import RuleContext
-from eip_arbiter.decision.models import Address, ClusterState, FailoverRequest, FailureKind, Node
-from eip_contract.report import RequestProgress, ResourceState
-from eip_contract.service import ServiceInstance, ServiceStatus
-from eip_contract.state import ElasticIp
+from eip_contract.address import Address, ElasticIp, FailoverRequest, FailureKind
+from eip_contract.report import RequestProgress, RequestState, ResourceReport, ResourceState
+from eip_contract.service import ServiceInstance, ServiceReport, ServiceState
+from eip_contract.state import ClusterState, Node
 
 from tests.support import builders
 from tests.support.builders import NOW, POLICY
@@ -34,7 +34,7 @@ class PartitionedCluster:
 
     Attributes:
         state: The stored state.
-        locations: The network interface that has each resource's IP in EC2.
+        locations: The location of each resource's IP in EC2.
         refused_moves: The pairs of a resource and an instance for which EC2 denies a move.
         grants: The reasons for all grants so far.
         move_count: How often an IP has changed its location.
@@ -50,7 +50,7 @@ class PartitionedCluster:
         nodes = [self._generate_node(number) for number in self._numbers]
         addresses = {name: self._generate_address(name, nodes) for name in self._resources}
         self.state = ClusterState("web", 1, {node.instance_id: node for node in nodes}, addresses)
-        self.locations = {name: address.interface_id for name, address in addresses.items()}
+        self.locations = {name: address.observed.location for name, address in addresses.items()}
         refusal_rate = self._random.choice((0, 0, 0.5, 1))
         self.refused_moves = {
             (name, node.instance_id)
@@ -64,7 +64,7 @@ class PartitionedCluster:
     def _generate_node(self, number: int) -> Node:
         name = f"n{number}"
         peers = [f"n{other}" for other in self._numbers if other != number]
-        fencing = {peer: self._random.choice(("down", "failed")) for peer in peers}
+        fencing = {peer: self._random.choice(("clean", "failed")) for peer in peers}
         report = builders.last_report(
             number,
             members=(name,),
@@ -74,23 +74,23 @@ class PartitionedCluster:
             quorum_mode="two_node" if len(peers) == 1 else "majority",
             fencing=fencing if self._has_fencing else {},
             next_report_within_ms=1_000,
-            request=RequestProgress("ops-1", "moving"),
+            request=RequestProgress("ops-1", RequestState.MOVING),
         )
         private_ips = (f"10.0.{number}.1", f"10.0.{number}.2")
         return builders.node(
             number, report, private_ips=private_ips, challenge_since_ms=NOW - PARTITION_AGE_MS
         )
 
-    def _generate_resources(self, node_name: str) -> dict[str, ResourceState]:
+    def _generate_resources(self, node_name: str) -> dict[str, ResourceReport]:
         started = [name for name in self._resources if self._random.random() < 0.85]
         if started == self._resources and self._random.random() < 0.65:
-            service = ServiceStatus((ServiceInstance(node_name, "running"),))
+            service = ServiceReport((ServiceInstance(node_name, ServiceState.RUNNING),))
         else:
-            instance = ServiceInstance(node_name, "starting", "app")
-            service = ServiceStatus((instance,), interrupted_for_ms=PARTITION_AGE_MS)
+            instance = ServiceInstance(node_name, ServiceState.STARTING, "app")
+            service = ServiceReport((instance,), interrupted_for_ms=PARTITION_AGE_MS)
         return {
-            name: ResourceState(
-                "started" if name in started else "stopped",
+            name: ResourceReport(
+                ResourceState.STARTED if name in started else ResourceState.STOPPED,
                 PARTITION_AGE_MS,
                 group="a" if len(self._resources) > 1 else "",
                 service=replace(service, active_on=(node_name,) if name in started else ()),
@@ -112,7 +112,7 @@ class PartitionedCluster:
             resource=resource,
             floating_ip=ElasticIp(f"eipalloc-{index}", index),
             holder=holder.instance_id,
-            interface_id=self._random.choice((holder, holder, other)).interface_id,
+            location=self._random.choice((holder, holder, other)).location,
             changed_at_ms=NOW - self._random.randint(30_000, 60_000),
             request=request,
         )
@@ -131,7 +131,8 @@ class PartitionedCluster:
         pending_claims = tuple(
             name
             for name, resource in node.report.resources.items()
-            if resource.state == "started" and self.state.addresses[name].holder != node.instance_id
+            if resource.state == "started"
+            and self.state.addresses[name].decision.holder != node.instance_id
         )
         report = replace(node.report, received_at_ms=self._now_ms, pending_claims=pending_claims)
         return replace(node, report=report)
@@ -143,7 +144,7 @@ class PartitionedCluster:
             step = steps.decide(self.state, resource, POLICY, self._now_ms)
             if step.address == before:
                 return
-            if step.address.term > before.term:
+            if step.address.decision.term > before.decision.term:
                 self.grants.append(step.rule.value)
             if step.call:
                 step = self._call_ec2(step)
@@ -158,10 +159,10 @@ class PartitionedCluster:
         assert holder is not None
         if (resource, holder.instance_id) in self.refused_moves:
             return steps.record_failed_move(context, FailureKind.DENIED, "UnauthorizedOperation")
-        if self.locations[resource] != holder.interface_id:
-            self.locations[resource] = holder.interface_id
+        if self.locations[resource] != holder.location:
+            self.locations[resource] = holder.location
             self.move_count += 1
-        return steps.record_move(context, holder.interface_id, "eipassoc-1")
+        return steps.record_move(context, holder.location, "eipassoc-1")
 
 
 def assert_comes_to_rest(seed: int) -> None:
@@ -172,7 +173,7 @@ def assert_comes_to_rest(seed: int) -> None:
     late_grants = cluster.grants[grant_count:]
     assert cluster.move_count == move_count, f"seed {seed} keeps moving an IP: {late_grants}"
     # If EC2 refuses to bring two IPs of a service together, their records may alternate.
-    are_ips_split = len(set(cluster.locations.values())) > 1
+    are_ips_split = len({each and each.interface_id for each in cluster.locations.values()}) > 1
     if not (are_ips_split and cluster.refused_moves):
         assert not late_grants, f"seed {seed} keeps granting an IP: {late_grants}"
 

@@ -9,9 +9,10 @@ from typing import Any
 import pytest
 import yaml
 from eip_arbiter.decision import ranking
-from eip_arbiter.decision.models import NO_FACTS, LastReport
 from eip_arbiter.decision.ranking import Rank
 from eip_arbiter.decision.reasons import Reason
+from eip_contract.history import NO_FACTS
+from eip_contract.state import LastReport
 
 from tests.support.builders import N2, NOW
 from tests.unit.rules.scenarios import (
@@ -60,7 +61,7 @@ def test_silent_holder_is_never_replaced_before_the_challenge_has_lasted_three_s
 
 def test_ended_request_is_removed_or_replaced_by_its_failback() -> None:
     for scenario in list_scenarios("request-ended", "update"):
-        request = scenario.decide().address.request
+        request = scenario.decide().address.decision.request
         expected_id = "ops-1-back" if "ops-1-back" in scenario.expected.message else None
         assert (request.id if request else None) == expected_id, scenario.name
 
@@ -72,7 +73,7 @@ def test_claimant_is_stored_for_the_duration_of_a_split_brain(
     name: str, claimant: str | None
 ) -> None:
     decision = load_scenarios()[name].decide()
-    assert decision.address.split_brain_claimant == claimant
+    assert decision.address.decision.split_brain_claimant == claimant
     assert decision.facts != NO_FACTS, "the history must get an entry"
 
 

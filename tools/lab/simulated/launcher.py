@@ -23,7 +23,8 @@ from eip_agent import daemon
 from eip_agent.cluster import Change, Cluster, Move, Service
 from eip_agent.config import Settings, load_settings
 from eip_agent.pacemaker.manager import PacemakerManager
-from eip_contract.service import RUNNING, ServiceInstance
+from eip_contract.report import NodeState, QuorumMode
+from eip_contract.service import ServiceInstance, ServiceState
 
 
 class FakeClusterManager(PacemakerManager):
@@ -37,16 +38,20 @@ class FakeClusterManager(PacemakerManager):
         """Convert the status file."""
         status = self._read_status()
         if status["state"] == "offline":
-            return Cluster(previous.node_name, "offline", services=previous.services)
-        members, states = status["members"], status["resource_states"]
+            return Cluster(previous.node_name, NodeState.OFFLINE, services=previous.services)
+        members = status["members"]
+        states = {
+            node: ServiceState.RUNNING if state == "started" else ServiceState(state)
+            for node, state in status["resource_states"].items()
+        }
         moves = tuple(Move(request_id, target) for request_id, target in status["moves"].items())
         service = Service(
             parts=tuple(resources),
             anchor=resources[0],
             resource_states=states,
             instances={
-                node: ServiceInstance(node, RUNNING)
-                if state == "started"
+                node: ServiceInstance(node, ServiceState.RUNNING)
+                if state == ServiceState.RUNNING
                 else ServiceInstance(node, state, resources[0])
                 for node, state in states.items()
             },
@@ -55,12 +60,12 @@ class FakeClusterManager(PacemakerManager):
         )
         return Cluster(
             previous.node_name,
-            status["state"],
+            NodeState(status["state"]),
             name="simulated",
             revision=str(zlib.crc32(json.dumps(status).encode())),
             dc=min(members) if status["state"] == "online" else None,
             quorate=True,
-            quorum_mode="two_node",
+            quorum_mode=QuorumMode.TWO_NODE,
             members=members,
             available=frozenset(members),
             lost=frozenset(status["lost"]),
@@ -68,7 +73,7 @@ class FakeClusterManager(PacemakerManager):
             instance_ids=frozenset(status["instance_ids"]),
             services=dict.fromkeys(resources, service),
             moves=moves,
-            is_in_transition=any(state != "started" for state in states.values()),
+            is_in_transition=any(state != ServiceState.RUNNING for state in states.values()),
             is_fragile=len(states) > 1,
         )
 

@@ -1,56 +1,38 @@
-"""The node report: its data classes, and its conversion to and from JSON.
+"""The node report, which the agent on each cluster node sends to the arbiter.
 
-The agent on each cluster node sends reports to the arbiter, the Lambda function that decides which
-node gets each floating IP. Every report contains the node's complete view of the cluster, so the
-next report replaces a lost one.
-
-Terms:
-
-- Each floating IP follows one Pacemaker resource, the *followed resource*.
-- A node *claims* a floating IP when Pacemaker starts or runs the followed resource on that node.
-- The arbiter *grants* the IP to one node, which becomes the *active node*.
-- A *failover request* is an operator's request to move an IP to a particular node.
-- The *fallback* lets a node move an IP to itself while the arbiter is down.
-
-`events/node-report.schema.json` defines the format. The parser is written by hand, because
-importing fastjsonschema and compiling that schema would add about 7% to the CPU time of the
-arbitration function's cold start, which can delay a failover.
+Every report contains the node's complete view of the cluster, so the next report replaces a lost
+one. These classes define the format of the report, and of its copy in the cluster's state.
+`make docs` generates `events/node-report.schema.json` from them.
 """
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Mapping
-from dataclasses import dataclass
-from typing import Any
+from dataclasses import dataclass, field
+from typing import Annotated, Any, Optional
 
-from eip_contract.fencing import read_fencing
-from eip_contract.service import ServiceStatus, keep_valid_name, read_service_status
+from eip_contract.records import DROP, Code, FormatError, MaxEntries, OrElse, from_map, to_map
+from eip_contract.service import ServiceReport
 from eip_contract.validation import (
-    INSTANCE_ID_PATTERN,
-    IPV4_PATTERN,
-    NAME_PATTERN,
-    TEXT_PATTERN,
-    FieldReader,
+    MAX_COUNTER,
+    Counter,
+    InstanceId,
+    Ipv4Address,
+    Name,
+    ResourceName,
+    Text,
     format_untrusted,
 )
 
-SCHEMA_VERSION = 6
-"""The version of both the report and the state item. Raise it if a release changes either one."""
+SCHEMA_VERSION = 7
+"""The version of both the report and the state item.
+
+Raise it only for a change that `records` describes as incompatible, because every user then needs
+a new stack.
+"""
 
 DETAIL_TYPE = "Node Report"
 """The `detail-type` of an EventBridge event that carries a report."""
-
-PACEMAKER_STATES = ("unknown", "online", "standby", "maintenance", "pending", "offline")
-"""A node's states in Pacemaker. `unknown` means that the agent cannot read the state."""
-QUORUM_MODES = ("unknown", "two_node", "majority", "device")
-"""How Corosync computes quorum."""
-EXCLUSIVE_QUORUM_MODES = ("majority", "device")
-"""The quorum modes in which only one partition can have quorum. In `two_node` mode, both can."""
-RESOURCE_STATES = ("unknown", "started", "starting", "stopped", "failed")
-"""The states of a Pacemaker resource on one node."""
-REQUEST_STATES = ("seen", "moving", "done", "failed")
-"""The stages of a failover request on its target node."""
 
 MAX_NODES = 16
 """The most entries in a list of nodes."""
@@ -58,14 +40,96 @@ MAX_PUBLIC_IPS = 16
 """The most public IPs that a node can report."""
 MAX_RESOURCES = 8
 """The most resources, and the most health failures, that a node can report."""
-MAX_PROPERTIES = 32
-"""The most properties in a nested object."""
 MAX_DURATION_MS = 10 * 365 * 86_400_000
 """The longest duration that a report can contain: ten years."""
 MIN_REPORT_INTERVAL_MS, MAX_REPORT_INTERVAL_MS = 100, 300_000
-"""The valid range of `NodeReport.next_report_within_ms`."""
-_OPTIONAL_LISTS = ("peers", "absent_peers", "externally_managed")
-"""The lists that a report omits if they are empty."""
+"""The valid range of `NodeView.next_report_within_ms`."""
+INVALID_TEXT = "(invalid text)"
+"""Replaces an invalid description of a fault. Dropping the text would hide the fault itself."""
+
+_Duration = Annotated[int, range(MAX_DURATION_MS + 1)]
+_FaultText = Annotated[Text, OrElse(INVALID_TEXT)]
+_PER_NODE, _PER_RESOURCE = MaxEntries(MAX_NODES), MaxEntries(MAX_RESOURCES)
+
+
+class NodeState(Code):
+    """A node's state in Pacemaker.
+
+    Attributes:
+        UNKNOWN: Corosync is running, but the agent cannot query Pacemaker.
+        PENDING: The node is joining the cluster.
+        OFFLINE: Corosync is not running.
+    """
+
+    UNKNOWN = "unknown"
+    ONLINE = "online"
+    STANDBY = "standby"
+    MAINTENANCE = "maintenance"
+    PENDING = "pending"
+    OFFLINE = "offline"
+
+
+JOINED_STATES = (NodeState.ONLINE, NodeState.STANDBY, NodeState.MAINTENANCE)
+"""The node states with a reliable view. A node that is joining may show another partition."""
+
+
+class QuorumMode(Code):
+    """How Corosync computes quorum."""
+
+    UNKNOWN = "unknown"
+    TWO_NODE = "two_node"
+    MAJORITY = "majority"
+    DEVICE = "device"
+
+
+EXCLUSIVE_QUORUM_MODES = (QuorumMode.MAJORITY, QuorumMode.DEVICE)
+"""The quorum modes in which only one partition can have quorum. In `two_node` mode, both can."""
+
+
+class ResourceState(Code):
+    """The state of a followed resource on the reporting node."""
+
+    UNKNOWN = "unknown"
+    STARTED = "started"
+    STARTING = "starting"
+    STOPPED = "stopped"
+    FAILED = "failed"
+
+
+CLAIMING_STATES = (ResourceState.STARTED, ResourceState.STARTING)
+"""The resource states in which a node claims the resource's IP."""
+NOT_RUNNING_STATES = (ResourceState.STOPPED, ResourceState.FAILED)
+"""The resource states in which a node is known not to run the resource."""
+
+
+class RequestState(Code):
+    """The stage of a failover request on its target node."""
+
+    SEEN = "seen"
+    MOVING = "moving"
+    DONE = "done"
+    FAILED = "failed"
+
+
+class FencingState(Code):
+    """The state of a node that is unclean or offline, in a cluster with fencing.
+
+    Attributes:
+        FAILED: The node is unclean, and an attempt to fence it has failed. Pacemaker might be
+            trying again.
+        PENDING: The node is unclean, and the first attempt to fence it is in progress.
+        REQUIRED: The node is unclean, but fencing has not begun, for example because there is no
+            quorum.
+        CLEAN: The node is offline and clean: Pacemaker has fenced it, or it has shut down.
+    """
+
+    FAILED = "failed"
+    PENDING = "pending"
+    REQUIRED = "required"
+    CLEAN = "clean"
+
+
+UNCLEAN_STATES = (FencingState.FAILED, FencingState.PENDING, FencingState.REQUIRED)
 
 
 class ReportRejected(ValueError):
@@ -100,25 +164,12 @@ class SchemaVersionError(ReportRejected):
 
 
 @dataclass(frozen=True)
-class Suspect:
-    """A node that the reporting node cannot reach via Corosync.
-
-    Attributes:
-        node_name: The Pacemaker name of the unreachable node.
-        for_ms: How long the node has been unreachable, by the reporting node's monotonic clock.
-    """
-
-    node_name: str
-    for_ms: int
-
-
-@dataclass(frozen=True)
-class ResourceState:
+class ResourceReport:
     """The state of one followed resource on the reporting node.
 
     Attributes:
-        state: One of `RESOURCE_STATES`. A group is started if any of its members is, and a
-            promotable clone only if it is promoted.
+        state: The resource's state. A group is started if any of its members is, and a promotable
+            clone only if it is promoted.
         for_ms: How long the resource has been in this state, by the node's monotonic clock. The
             report has a duration instead of a timestamp, so that the clocks of two machines are
             never compared. The value can only delay a decision.
@@ -137,49 +188,15 @@ class ResourceState:
             epoch by AWS's clock. It is 0 if the arbiter has already recorded that move.
     """
 
-    state: str
-    for_ms: int
-    group: str = ""
-    service: ServiceStatus | None = None
-    could_run: bool | None = None
-    failed_resource: str = ""
-    is_missing: bool = False
-    is_presumed_stopped: bool = False
-    fallback_moved_at_ms: int = 0
-
-    def to_detail(self) -> dict[str, Any]:
-        """Return the resource's JSON object for a report, without the fields that are not set."""
-        detail = {
-            "state": self.state,
-            "for_ms": self.for_ms,
-            "group": self.group or None,
-            "service": self.service and self.service.to_detail(),
-            "could_run": self.could_run,
-            "failed_resource": self.failed_resource or None,
-            "is_missing": self.is_missing or None,
-            "is_presumed_stopped": self.is_presumed_stopped or None,
-            "fallback_moved_at_ms": self.fallback_moved_at_ms or None,
-        }
-        return {name: value for name, value in detail.items() if value is not None}
-
-
-@dataclass(frozen=True)
-class PacemakerStatus:
-    """The state of the reporting node and its partition, according to the local Pacemaker.
-
-    Attributes:
-        state: One of `PACEMAKER_STATES`.
-        quorate: Whether the node's partition has quorum.
-        quorum_mode: One of `QUORUM_MODES`.
-        members: The Pacemaker names of the nodes in the partition.
-        age_ms: How long before the report the agent read this state and that of the resources.
-    """
-
-    state: str
-    quorate: bool
-    quorum_mode: str
-    members: tuple[str, ...]
-    age_ms: int = 0
+    state: ResourceState
+    for_ms: _Duration
+    group: Name = ""
+    service: Optional[ServiceReport] = None
+    could_run: Annotated[Optional[bool], DROP] = None
+    failed_resource: Annotated[ResourceName, DROP] = ""
+    is_missing: Annotated[bool, DROP] = False
+    is_presumed_stopped: Annotated[bool, DROP] = False
+    fallback_moved_at_ms: Counter = 0
 
 
 @dataclass(frozen=True)
@@ -188,117 +205,119 @@ class RequestProgress:
 
     Attributes:
         id: The ID of the request.
-        state: One of `REQUEST_STATES`.
-        detail: A message for operators, such as the reason for a failure. It cannot be empty, so
-            the default is the text "none".
+        state: The stage that the request has reached.
+        detail: A message for operators, such as the reason for a failure.
     """
 
-    id: str
-    state: str
-    detail: str = "none"
+    id: Name
+    state: RequestState
+    detail: Annotated[Text, DROP] = "none"
 
 
 @dataclass(frozen=True)
-class NodeReport:
-    """One node's view of itself and its cluster.
-
-    A node's reports are ordered by `(incarnation, seq)` and never by a timestamp.
+class NodeView:
+    """One node's view of itself and its cluster. This is the part of a report that is stored.
 
     Attributes:
-        cluster_id: The value of the instance's `eip-arbiter:cluster` tag.
         node_name: The node's name in Pacemaker.
-        instance_id: The node's EC2 instance ID.
-        agent_version: The release of the agent.
         incarnation: A number that increases whenever the agent restarts.
         seq: The sequence number of the report within the incarnation, starting at 0.
         next_report_within_ms: The time within which the next report is due.
-        pacemaker: The node's state in Pacemaker.
-        suspects: The nodes that this node cannot reach.
+        pacemaker_state: The node's state in Pacemaker.
+        quorate: Whether the node's partition has quorum.
+        quorum_mode: How Corosync computes quorum.
+        members: The Pacemaker names of the nodes in the partition.
         resources: The state of each followed resource on this node, by resource name.
+        age_ms: How long before the report the agent read Pacemaker's state.
+        agent_version: The release of the agent.
+        suspects: How long each unreachable node has been unreachable, in milliseconds on the
+            reporting node's monotonic clock, by node name.
         pending_claims: The resources that are starting or running here, but whose IP has not been
-            granted to this node as far as the agent knows.
-        health_failures: The reasons why Pacemaker considers this node unhealthy, for display.
-            Pacemaker might run resources here anyway.
+            granted to this node as far as the agent knows. Each must be a key of `resources`.
+        health_failures: The reasons why Pacemaker considers this node unhealthy. Pacemaker might
+            run resources here anyway.
         public_ips: The instance's public IPs according to the instance metadata service, or None
             if that service did not respond.
         request: The progress of a failover request to this node, if there is one.
+        externally_managed: The resources whose IP is moved by another resource agent, such as
+            `awseip`.
+        fencing: The state of each node that is unclean or offline, by name. It is empty if fencing
+            is disabled.
+        has_fallback: Whether the fallback is enabled on this node.
+        fallback_error: Why the enabled fallback is not known to work, or "" if its last check has
+            passed.
+    """
+
+    node_name: Name
+    incarnation: Annotated[int, range(1, MAX_COUNTER + 1)]
+    seq: Counter
+    next_report_within_ms: Annotated[int, range(MIN_REPORT_INTERVAL_MS, MAX_REPORT_INTERVAL_MS + 1)]
+    pacemaker_state: NodeState
+    quorate: bool
+    quorum_mode: QuorumMode
+    members: Annotated[tuple[Name, ...], _PER_NODE]
+    resources: Annotated[Mapping[Name, ResourceReport], _PER_RESOURCE]
+    age_ms: _Duration = 0
+    agent_version: Annotated[Name, DROP] = ""
+    suspects: Annotated[Mapping[Name, _Duration], _PER_NODE] = field(default_factory=dict)
+    pending_claims: Annotated[tuple[Name, ...], _PER_RESOURCE] = ()
+    health_failures: Annotated[tuple[_FaultText, ...], _PER_RESOURCE, OrElse((INVALID_TEXT,))] = ()
+    public_ips: Optional[Annotated[tuple[Ipv4Address, ...], MaxEntries(MAX_PUBLIC_IPS)]] = None
+    request: Optional[RequestProgress] = None
+    externally_managed: Annotated[tuple[Name, ...], _PER_RESOURCE] = ()
+    fencing: Annotated[Mapping[Annotated[Name, DROP], Annotated[FencingState, DROP]], _PER_NODE] = (
+        field(default_factory=dict)
+    )
+    has_fallback: bool = False
+    fallback_error: _FaultText = ""
+
+    @property
+    def number(self) -> tuple[int, int]:
+        """Return the (incarnation, seq) that orders a node's reports."""
+        return self.incarnation, self.seq
+
+
+@dataclass(frozen=True)
+class _Sender:
+    """The identity of a report's sender.
+
+    This is a base class, because Python 3.9 needs the required fields before the optional ones.
+
+    Attributes:
+        cluster_id: The value of the instance's `eip-arbiter:cluster` tag.
+        instance_id: The node's EC2 instance ID. It must match the sender that AWS has verified.
+    """
+
+    cluster_id: Name
+    instance_id: InstanceId
+
+
+@dataclass(frozen=True)
+class NodeReport(NodeView, _Sender):
+    """One node's complete view of its cluster.
+
+    A node's reports are ordered by (incarnation, seq) and never by a timestamp. The fields that
+    this class adds are needed only when the report arrives, and are not stored.
+
+    Attributes:
         peers: The IDs of the instances that have shared a Corosync membership with this node since
             its agent started.
         absent_peers: The `peers` that this node does not see in its current membership.
         corosync_cluster: The cluster's name in Corosync, or "" if it is unknown.
-        externally_managed: The resources whose IP is moved by another resource agent, such as
-            `awseip`.
-        fencing: One of `FENCING_STATES` for each node that is unclean or offline, by name. It is
-            empty if fencing is disabled.
-        has_fallback: Whether the fallback is enabled on this node.
-        fallback_error: Why the enabled fallback is not known to work, or "" if its last check has
-            passed. The text is only for display.
     """
 
-    cluster_id: str
-    node_name: str
-    instance_id: str
-    agent_version: str
-    incarnation: int
-    seq: int
-    next_report_within_ms: int
-    pacemaker: PacemakerStatus
-    suspects: tuple[Suspect, ...] = ()
-    resources: Mapping[str, ResourceState] = dataclasses.field(default_factory=dict)
-    pending_claims: tuple[str, ...] = ()
-    health_failures: tuple[str, ...] = ()
-    public_ips: tuple[str, ...] | None = None
-    request: RequestProgress | None = None
-    peers: tuple[str, ...] = ()
-    corosync_cluster: str = ""
-    externally_managed: tuple[str, ...] = ()
-    absent_peers: tuple[str, ...] = ()
-    fencing: Mapping[str, str] = dataclasses.field(default_factory=dict)
-    has_fallback: bool = False
-    fallback_error: str = ""
+    peers: Annotated[tuple[InstanceId, ...], _PER_NODE] = ()
+    absent_peers: Annotated[tuple[InstanceId, ...], _PER_NODE] = ()
+    corosync_cluster: Annotated[Name, DROP] = ""
 
     @property
     def opens_challenge(self) -> bool:
-        """Return True if this node cannot reach another node or claims an IP that it lacks.
-
-        Such a report suggests that the active node might have failed, so it starts a challenge. A
-        challenge is a period in which the active node must report in order to keep its IP.
-        """
+        """Return True if the report suggests that the holder might have failed."""
         return bool(self.suspects or self.pending_claims)
 
     def to_detail(self) -> dict[str, Any]:
         """Return the report as a JSON object, for use as the `detail` of an EventBridge event."""
-        # These properties are omitted if they are empty.
-        optional = {
-            "peers": list(self.peers),
-            "absent_peers": list(self.absent_peers),
-            "fencing": dict(self.fencing),
-            "externally_managed": list(self.externally_managed),
-            "corosync_cluster": self.corosync_cluster,
-            "has_fallback": self.has_fallback,
-            "fallback_error": self.fallback_error,
-        }
-        return {
-            "schema_version": SCHEMA_VERSION,
-            "cluster_id": self.cluster_id,
-            "node_name": self.node_name,
-            "instance_id": self.instance_id,
-            "agent_version": self.agent_version,
-            "incarnation": self.incarnation,
-            "seq": self.seq,
-            "next_report_within_ms": self.next_report_within_ms,
-            "pacemaker": {
-                **dataclasses.asdict(self.pacemaker),
-                "members": list(self.pacemaker.members),
-            },
-            "suspects": [dataclasses.asdict(suspect) for suspect in self.suspects],
-            "resources": {name: state.to_detail() for name, state in self.resources.items()},
-            "pending_claims": list(self.pending_claims),
-            "health": {"ok": not self.health_failures, "failing": list(self.health_failures)},
-            "public_ips": None if self.public_ips is None else list(self.public_ips),
-            "request": None if self.request is None else dataclasses.asdict(self.request),
-            **{name: value for name, value in optional.items() if value},
-        }
+        return {"schema_version": SCHEMA_VERSION, **to_map(self)}
 
 
 def parse_report(detail: Any) -> NodeReport:
@@ -313,124 +332,11 @@ def parse_report(detail: Any) -> NodeReport:
     version = detail.get("schema_version")
     if not isinstance(version, int) or version != SCHEMA_VERSION:
         raise SchemaVersionError("the report", version)
-    # Supply the defaults of the optional properties. An explicit null overrides the default, and is
-    # then rejected as invalid.
-    reader = FieldReader({**{name: [] for name in _OPTIONAL_LISTS}, "fencing": {}, **detail})
-    has_corosync_cluster = reader.has("corosync_cluster")
-    report = NodeReport(
-        cluster_id=reader.read_string("cluster_id"),
-        node_name=reader.read_string("node_name"),
-        instance_id=reader.read_string("instance_id", INSTANCE_ID_PATTERN),
-        agent_version=reader.read_string("agent_version"),
-        incarnation=reader.read_integer("incarnation", low=1),
-        seq=reader.read_integer("seq"),
-        next_report_within_ms=reader.read_integer(
-            "next_report_within_ms", MIN_REPORT_INTERVAL_MS, MAX_REPORT_INTERVAL_MS
-        ),
-        pacemaker=_read_pacemaker(reader.read_object("pacemaker", MAX_PROPERTIES)),
-        suspects=_read_suspects(reader.read_list("suspects", MAX_NODES)),
-        resources=_read_resources(reader),
-        pending_claims=reader.read_strings("pending_claims", NAME_PATTERN, MAX_RESOURCES),
-        health_failures=_read_health_failures(reader.read_object("health", MAX_PROPERTIES)),
-        public_ips=_read_public_ips(reader),
-        request=_read_request(reader) if reader.has("request") else None,
-        peers=reader.read_strings("peers", INSTANCE_ID_PATTERN, MAX_NODES),
-        absent_peers=reader.read_strings("absent_peers", INSTANCE_ID_PATTERN, MAX_NODES),
-        corosync_cluster=reader.read_string("corosync_cluster") if has_corosync_cluster else "",
-        fencing=read_fencing(reader.read_object("fencing", MAX_NODES)),
-        externally_managed=reader.read_strings("externally_managed", NAME_PATTERN, MAX_RESOURCES),
-        has_fallback=reader.has("has_fallback") and reader.read_boolean("has_fallback"),
-        fallback_error=(
-            reader.read_string("fallback_error", TEXT_PATTERN)
-            if reader.has("fallback_error")
-            else ""
-        ),
-    )
-    for resource in report.pending_claims:
-        if resource not in report.resources:
-            reader.add_error("pending_claims", f"{resource!a} is not listed in resources")
-    if reader.errors:
-        raise ReportRejected("malformed", "; ".join(reader.errors[:8]))
+    try:
+        report = from_map(NodeReport, detail)
+    except FormatError as error:
+        raise ReportRejected("malformed", str(error)) from None
+    for name in report.pending_claims:
+        if name not in report.resources:
+            raise ReportRejected("malformed", f"pending_claims: {name} is not listed in resources")
     return report
-
-
-def _read_pacemaker(pacemaker: FieldReader) -> PacemakerStatus:
-    """Read the report's `pacemaker` object."""
-    return PacemakerStatus(
-        state=pacemaker.read_choice("state", PACEMAKER_STATES),
-        quorate=pacemaker.read_boolean("quorate"),
-        quorum_mode=pacemaker.read_choice("quorum_mode", QUORUM_MODES),
-        members=pacemaker.read_strings("members", NAME_PATTERN, MAX_NODES),
-        age_ms=pacemaker.read_integer("age_ms", high=MAX_DURATION_MS),
-    )
-
-
-def _read_suspects(suspects: FieldReader) -> tuple[Suspect, ...]:
-    """Read the report's `suspects` list."""
-    entries = (suspects.read_object(index, MAX_PROPERTIES) for index in suspects.values)
-    return tuple(
-        Suspect(entry.read_string("node_name"), entry.read_integer("for_ms", high=MAX_DURATION_MS))
-        for entry in entries
-    )
-
-
-def _read_resources(report: FieldReader) -> dict[str, ResourceState]:
-    """Read the report's `resources` object, whose keys are Pacemaker resource names."""
-    resources = report.read_object("resources", MAX_RESOURCES)
-    states = {}
-    for name in resources.values:
-        # Error messages about a resource's fields contain the resource's name without escaping. The
-        # name is untrusted, so validate it before reading the fields.
-        if NAME_PATTERN.match(name):
-            states[name] = _read_resource(resources.read_object(name, MAX_PROPERTIES))
-        else:
-            report.add_error("resources", f"{format_untrusted(name)} is not a valid resource name")
-    return states
-
-
-def _read_resource(resource: FieldReader) -> ResourceState:
-    """Read one entry of the report's `resources` object."""
-    return ResourceState(
-        state=resource.read_choice("state", RESOURCE_STATES),
-        for_ms=resource.read_integer("for_ms", high=MAX_DURATION_MS),
-        group=resource.read_string("group") if resource.has("group") else "",
-        service=read_service_status(resource) if resource.has("service") else None,
-        could_run=resource.read_boolean("could_run") if resource.has("could_run") else None,
-        failed_resource=keep_valid_name(resource.values.get("failed_resource")),
-        is_missing=resource.has("is_missing") and resource.read_boolean("is_missing"),
-        is_presumed_stopped=(
-            resource.has("is_presumed_stopped") and resource.read_boolean("is_presumed_stopped")
-        ),
-        fallback_moved_at_ms=(
-            resource.read_integer("fallback_moved_at_ms")
-            if resource.has("fallback_moved_at_ms")
-            else 0
-        ),
-    )
-
-
-def _read_health_failures(health: FieldReader) -> tuple[str, ...]:
-    """Read the report's `health` object, and return the reasons why the node is unhealthy."""
-    failing = health.read_strings("failing", TEXT_PATTERN, MAX_RESOURCES)
-    # The report contradicts itself if `ok` is true although checks fail, or false although none
-    # fails.
-    if health.read_boolean("ok") == bool(failing):
-        health.add_error("ok", "must be true if health.failing is empty, and false otherwise")
-    return failing
-
-
-def _read_public_ips(report: FieldReader) -> tuple[str, ...] | None:
-    """Read the report's `public_ips` list, or return None if the node does not know its IPs."""
-    if not report.has("public_ips"):
-        return None
-    return report.read_strings("public_ips", IPV4_PATTERN, MAX_PUBLIC_IPS)
-
-
-def _read_request(report: FieldReader) -> RequestProgress:
-    """Read the report's `request` object."""
-    request = report.read_object("request", MAX_PROPERTIES)
-    return RequestProgress(
-        id=request.read_string("id"),
-        state=request.read_choice("state", REQUEST_STATES),
-        detail=request.read_string("detail", TEXT_PATTERN),
-    )

@@ -1,15 +1,10 @@
-"""Helpers that parse and validate JSON from untrusted sources.
-
-The JSON Schemas in `events/` contain the same patterns and limits as this package, and the tests
-check that the two agree.
-"""
+"""The patterns of names and other values, and helpers for text from untrusted sources."""
 
 from __future__ import annotations
 
 import json
 import re
-from dataclasses import dataclass, field
-from typing import Any
+from typing import Annotated, Any
 
 NAME_PATTERN = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,63}\Z", re.ASCII)
 """An identifier, such as the name of a cluster, a node or a Pacemaker resource."""
@@ -20,7 +15,8 @@ RESOURCE_NAME_PATTERN = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._@-]{0,119}\Z", re.A
 INSTANCE_ID_PATTERN = re.compile(r"i-(?:[0-9a-f]{8}|[0-9a-f]{17})\Z", re.ASCII)
 """An EC2 instance ID, in the short or the long format."""
 
-IPV4_PATTERN = re.compile(r"(?:(?:25[0-5]|2[0-4][0-9]|1?[0-9]?[0-9])(?:\.(?!\Z)|\Z)){4}", re.ASCII)
+_OCTET = "(?:25[0-5]|2[0-4][0-9]|1?[0-9]?[0-9])"
+IPV4_PATTERN = re.compile(rf"(?:{_OCTET}\.){{3}}{_OCTET}\Z", re.ASCII)
 """An IPv4 address in dotted decimal notation."""
 
 TEXT_PATTERN = re.compile(r"[\x20-\x7e]{1,120}\Z", re.ASCII)
@@ -28,6 +24,14 @@ TEXT_PATTERN = re.compile(r"[\x20-\x7e]{1,120}\Z", re.ASCII)
 
 MAX_COUNTER = 2**53 - 1
 """The largest integer that every JSON parser can represent exactly."""
+
+# The types of fields with these limits. See `records`.
+Name = Annotated[str, NAME_PATTERN]
+ResourceName = Annotated[str, RESOURCE_NAME_PATTERN]
+InstanceId = Annotated[str, INSTANCE_ID_PATTERN]
+Ipv4Address = Annotated[str, IPV4_PATTERN]
+Text = Annotated[str, TEXT_PATTERN]
+Counter = Annotated[int, range(MAX_COUNTER + 1)]
 
 MAX_DISPLAY_CHARACTERS = 48
 """How much of an invalid value an error message quotes."""
@@ -40,92 +44,6 @@ _MAX_JSON_DEPTH = 64
 
 _JSON_TOKEN_PATTERN = re.compile(r'\\.|["\[\]{}]', re.DOTALL)
 """An escape sequence, a quote or a bracket. These are enough to track the nesting depth."""
-
-
-@dataclass
-class FieldReader:
-    """Reads and validates the fields of one JSON object.
-
-    If a field is missing or invalid, a `read_*` method records an error and returns a placeholder
-    of the right type. The caller can therefore report all errors together, but must check `errors`
-    before using any value.
-
-    Attributes:
-        values: The decoded JSON object.
-        prefix: The path to this object, such as `"pacemaker."`, for use in error messages.
-        errors: The error messages so far. Readers of nested objects append to the same list.
-    """
-
-    values: dict[str, Any]
-    prefix: str = ""
-    errors: list[str] = field(default_factory=list)
-
-    def has(self, key: str) -> bool:
-        """Return True if the field is present and not null."""
-        return self.values.get(key) is not None
-
-    def add_error(self, key: str, message: str) -> None:
-        """Record an error for a field."""
-        self.errors.append(f"{self.prefix}{key}: {message}")
-
-    def read_string(self, key: str, pattern: re.Pattern[str] = NAME_PATTERN) -> str:
-        """Return a string that matches the pattern, or record an error and return ""."""
-        value = self.values.get(key)
-        if isinstance(value, str) and pattern.match(value):
-            return value
-        self.add_error(key, f"{format_untrusted(value)} does not match {pattern.pattern}")
-        return ""
-
-    def read_choice(self, key: str, choices: tuple[str, ...]) -> str:
-        """Return a string that is in `choices`, or record an error and return the first choice."""
-        value = self.values.get(key)
-        if isinstance(value, str) and value in choices:
-            return value
-        self.add_error(key, f"{format_untrusted(value)} is not one of {', '.join(choices)}")
-        return choices[0]
-
-    def read_integer(self, key: str, low: int = 0, high: int = MAX_COUNTER) -> int:
-        """Return an integer from `low` to `high` inclusive, or record an error and return `low`."""
-        value = self.values.get(key)
-        # Python treats booleans as integers, but JSON does not.
-        if isinstance(value, int) and not isinstance(value, bool) and low <= value <= high:
-            return value
-        self.add_error(key, f"{format_untrusted(value)} is not an integer from {low} to {high}")
-        return low
-
-    def read_boolean(self, key: str) -> bool:
-        """Return a boolean, or record an error and return False."""
-        value = self.values.get(key)
-        if isinstance(value, bool):
-            return value
-        self.add_error(key, f"{format_untrusted(value)} is not true or false")
-        return False
-
-    def read_object(self, key: str, max_entries: int) -> FieldReader:
-        """Return a reader for a nested object, or record an error and return an empty reader."""
-        value = self.values.get(key)
-        if not isinstance(value, dict) or len(value) > max_entries:
-            self.add_error(key, f"must be an object with at most {max_entries} entries")
-            value = {}
-        return FieldReader(value, f"{self.prefix}{key}.", self.errors)
-
-    def read_list(self, key: str, max_entries: int) -> FieldReader:
-        """Return a reader for a list, or record an error and return an empty reader.
-
-        The keys of the returned reader are `"[0]"`, `"[1]"` and so on, so that error messages name
-        an entry as `members[1]`.
-        """
-        value = self.values.get(key)
-        if not isinstance(value, list) or len(value) > max_entries:
-            self.add_error(key, f"must be a list with at most {max_entries} entries")
-            value = []
-        entries = {f"[{index}]": entry for index, entry in enumerate(value)}
-        return FieldReader(entries, f"{self.prefix}{key}", self.errors)
-
-    def read_strings(self, key: str, pattern: re.Pattern[str], max_entries: int) -> tuple[str, ...]:
-        """Return the strings in a list, and record an error for each one that fails the pattern."""
-        entries = self.read_list(key, max_entries)
-        return tuple(entries.read_string(index, pattern) for index in entries.values)
 
 
 def format_untrusted(value: Any) -> str:

@@ -5,7 +5,7 @@ and then moves the IP in EC2.
 
 The arbitration function imports this module, and a slow cold start of that function can delay a
 failover. This module must therefore not import code that only the other functions need. Each
-module in `eip_arbiter.functions` adds the parts for its own function.
+module in `eip_arbiter.entry_points` adds the parts for its own function.
 """
 
 from __future__ import annotations

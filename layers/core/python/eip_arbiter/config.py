@@ -10,7 +10,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from eip_arbiter.decision.models import Policy
+from eip_arbiter.decision.policy import Policy
 
 EC2_CONNECT_SECONDS = 1
 """The timeout for connecting to EC2. It is short, so that most of the time is left for the call."""

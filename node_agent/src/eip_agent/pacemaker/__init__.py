@@ -7,8 +7,8 @@
     constraints: The agent's own location constraints.
     scheduler: Asks whether a service would run on a node.
     corosync: The links and the quorum mode.
-    commands: Runs Pacemaker's commands.
-    checks: The part of `eip-agent doctor` that knows Pacemaker. The daemon does not import it.
+    runner: Runs Pacemaker's commands.
+    doctor_checks: The part of `eip-agent doctor` that knows Pacemaker, which the daemon omits.
     setup: The command `eip-agent setup`, which the daemon does not import.
 
 Terms:

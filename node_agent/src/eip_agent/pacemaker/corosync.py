@@ -10,8 +10,10 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
+from eip_contract.report import QuorumMode
+
 from eip_agent.cluster import ClusterError
-from eip_agent.pacemaker import commands
+from eip_agent.pacemaker import runner
 
 # Corosync listens on an abstract socket, whose name is padded to the full length, or on a file.
 _SOCKETS = (b"\0cfg".ljust(108, b"\0"), b"/run/cfg")
@@ -45,18 +47,18 @@ def is_stopped() -> bool:
     return True
 
 
-def read_quorum_mode() -> str:
-    """Return one of `eip_contract.report.QUORUM_MODES`."""
+def read_quorum_mode() -> QuorumMode:
+    """Return how Corosync computes quorum."""
     try:
-        output = commands.run("corosync-quorumtool", "-s", successes=(0, 2))  # 2 means no quorum.
+        output = runner.run("corosync-quorumtool", "-s", successes=(0, 2))  # 2 means no quorum.
     except ClusterError:
-        return "unknown"
+        return QuorumMode.UNKNOWN
     flags = re.search(r"^Flags:(.*)", output, re.MULTILINE)
     if flags is None:
-        return "unknown"
+        return QuorumMode.UNKNOWN
     if "Qdevice" in flags[1].split():
-        return "device"
-    return "two_node" if "2Node" in flags[1].split() else "majority"
+        return QuorumMode.DEVICE
+    return QuorumMode.TWO_NODE if "2Node" in flags[1].split() else QuorumMode.MAJORITY
 
 
 class Links:

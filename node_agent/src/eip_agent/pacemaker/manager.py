@@ -9,6 +9,8 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from eip_contract.report import NodeState, QuorumMode
+
 from eip_agent.cluster import (
     BeginMove,
     Change,
@@ -19,7 +21,7 @@ from eip_agent.cluster import (
     SetPreference,
 )
 from eip_agent.config import Settings
-from eip_agent.pacemaker import commands, constraints, corosync, scheduler
+from eip_agent.pacemaker import constraints, corosync, runner, scheduler
 from eip_agent.pacemaker.crm_mon import INSTANCE_ATTRIBUTE
 from eip_agent.pacemaker.services import ClusterView
 
@@ -34,12 +36,12 @@ Command = Sequence[str]
 def read_view() -> ClusterView:
     """Read the live cluster, or raise `ClusterError`."""
     # The status is read last, so it never shows a failure that was cleared before a move began.
-    return ClusterView(commands.query_cib(), commands.query_status())
+    return ClusterView(runner.query_cib(), runner.query_status())
 
 
 def read_node_name() -> str:
     """Return this node's name in Pacemaker, or raise `ClusterError`."""
-    return commands.run("crm_node", "--name").strip()
+    return runner.run("crm_node", "--name").strip()
 
 
 class PacemakerManager:
@@ -61,11 +63,11 @@ class PacemakerManager:
     def read_cluster(self, previous: Cluster, resources: Sequence[str]) -> Cluster:
         """Poll the cluster. Facts that rarely change are copied from the previous poll."""
         # While Corosync hangs, Pacemaker's tools keep showing the last state.
-        if self._links.get_blocked_seconds() > commands.TIMEOUT_SECONDS:
+        if self._links.get_blocked_seconds() > runner.TIMEOUT_SECONDS:
             raise ClusterError("Corosync is not responding")
         try:
             view = read_view()
-            is_name_known = previous.state not in ("unknown", "offline")
+            is_name_known = previous.state not in (NodeState.UNKNOWN, NodeState.OFFLINE)
             node_name = previous.node_name if is_name_known else read_node_name()
             cluster = view.build_cluster(node_name, resources)
             # While a node joins, its history is outdated or missing for a moment. A false stop
@@ -76,9 +78,11 @@ class PacemakerManager:
                 cluster = view.build_cluster(node_name, resources)
         except ClusterError:
             if corosync.is_stopped():
-                return Cluster(previous.node_name, "offline", services=previous.services)
+                return Cluster(previous.node_name, NodeState.OFFLINE, services=previous.services)
             raise
-        is_mode_known = cluster.members == previous.members and previous.quorum_mode != "unknown"
+        is_mode_known = (
+            cluster.members == previous.members and previous.quorum_mode != QuorumMode.UNKNOWN
+        )
         quorum_mode = previous.quorum_mode if is_mode_known else corosync.read_quorum_mode()
         self._last_poll = view, cluster
         return replace(cluster, quorum_mode=quorum_mode)
@@ -86,7 +90,7 @@ class PacemakerManager:
     def is_idle(self, dc: str) -> bool:
         """Ask the DC, because `crm_mon` shows neither notifications nor pauses between actions."""
         try:
-            output = commands.run("crmadmin", "--status", dc, timeout_seconds=_DC_TIMEOUT_SECONDS)
+            output = runner.run("crmadmin", "--status", dc, timeout_seconds=_DC_TIMEOUT_SECONDS)
         except ClusterError:
             return False
         return "S_IDLE" in output
@@ -96,7 +100,7 @@ class PacemakerManager:
         if self._last_poll is None:
             raise ClusterError("the cluster has not been read yet")
         for command in build_commands(change, *self._last_poll, time.time()):
-            commands.run(*command)
+            runner.run(*command)
 
     def could_run(self, resource: str, node: str) -> bool:
         """Simulate a move, starting from the live CIB."""
@@ -157,7 +161,7 @@ def _list_clear_commands(view: ClusterView, cluster: Cluster, name: str) -> Iter
     manual_bans = constraints.build_manual_ban_removal(view.configuration, name, node)
     if manual_bans.delete:
         yield manual_bans.to_command()
-    if cluster.state == "standby":
+    if cluster.state == NodeState.STANDBY:
         for lifetime in ("forever", "reboot"):
             attribute = ("--name", "standby", "--lifetime", lifetime, "--node", node)
             yield "crm_attribute", "--delete", *attribute

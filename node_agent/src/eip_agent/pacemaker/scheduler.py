@@ -8,10 +8,10 @@ import os
 import time
 import xml.etree.ElementTree as ET
 
-from eip_contract.service import DISABLED, RUNNING
+from eip_contract.service import ServiceState
 
 from eip_agent.cluster import ClusterError
-from eip_agent.pacemaker import commands, constraints
+from eip_agent.pacemaker import constraints, runner
 from eip_agent.pacemaker.cib import Configuration
 from eip_agent.pacemaker.services import ClusterView
 
@@ -45,12 +45,15 @@ def could_run(view: ClusterView, name: str, node: str, folder: str) -> bool:
     try:
         ET.ElementTree(_add_move(view.configuration, name, node)).write(path, encoding="utf-8")
         for _ in range(_MAX_TRANSITIONS):
-            commands.run(*simulate, timeout_seconds=_TIMEOUT_SECONDS, environment=environment)
+            runner.run(*simulate, timeout_seconds=_TIMEOUT_SECONDS, environment=environment)
             with open(path, encoding="utf-8") as file:
-                cib = commands.parse_xml(file.read(), "crm_simulate")
-            result = ClusterView(cib, commands.query_status(environment))
+                cib = runner.parse_xml(file.read(), "crm_simulate")
+            result = ClusterView(cib, runner.query_status(environment))
             service = result.build_cluster(node, [name]).services[name]
-            if node in service.active_on and service.instances[node].state in (RUNNING, DISABLED):
+            if node in service.active_on and service.instances[node].state in (
+                ServiceState.RUNNING,
+                ServiceState.DISABLED,
+            ):
                 return True
         return False
     finally:

@@ -6,7 +6,7 @@ import xml.etree.ElementTree as ET
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 
-from eip_contract.service import DISABLED, RUNNING, UNKNOWN, UNMANAGED, ServiceInstance
+from eip_contract.service import ServiceInstance, ServiceState
 from eip_contract.validation import NAME_PATTERN
 
 from eip_agent.cluster import Cluster, Failure, Mode, Move, Service
@@ -21,9 +21,17 @@ from eip_agent.pacemaker.cib import (
 from eip_agent.pacemaker.crm_mon import ResourceStatus, parse_nodes
 
 _STATES_WORST_FIRST = (
-    *("failed", "stopping", "starting", "unpromoted", "stopped"),
-    *(UNKNOWN, UNMANAGED, DISABLED, RUNNING),
+    ServiceState.FAILED,
+    ServiceState.STOPPING,
+    ServiceState.STARTING,
+    ServiceState.UNPROMOTED,
+    ServiceState.STOPPED,
+    ServiceState.UNKNOWN,
+    ServiceState.UNMANAGED,
+    ServiceState.DISABLED,
+    ServiceState.RUNNING,
 )
+_INACTIVE_STATES = (ServiceState.STOPPED, ServiceState.UNPROMOTED)
 
 
 class ClusterView:
@@ -72,7 +80,7 @@ class ClusterView:
         part_states = {
             node: {part: self._get_part_state(part, node) for part in parts}
             for node, state in states.items()
-            if state != "stopped"
+            if state != ServiceState.STOPPED
         }
         bundle = next((part for part in parts if part in configuration.bundles), "")
         return Service(
@@ -80,9 +88,7 @@ class ClusterView:
             anchor=anchors[-1],
             mode=self._get_mode(own_parts[0]),
             resource_states={
-                node: state
-                for node, state in states.items()
-                if state not in ("stopped", "promoting")
+                node: state for node, state in states.items() if state not in _INACTIVE_STATES
             },
             instances={node: self._build_instance(part_states[node], node) for node in part_states},
             part_states=part_states,
@@ -93,28 +99,37 @@ class ClusterView:
             error=bundle and f"the service includes {bundle}, and bundles are not supported",
         )
 
-    def _get_resource_state(self, parts: list[str], node: str) -> str:
-        """Return one of `Service.resource_states`, `stopped` or `promoting`."""
+    def _get_resource_state(self, parts: list[str], node: str) -> ServiceState:
+        """Return one of `Service.resource_states`, `STOPPED`, or `UNPROMOTED` in a promotion."""
         states = {self._get_part_state(part, node) for part in parts}
-        for state in ("failed", "stopping", RUNNING, "starting", UNKNOWN):
+        for state in (
+            ServiceState.FAILED,
+            ServiceState.STOPPING,
+            ServiceState.RUNNING,
+            ServiceState.STARTING,
+            ServiceState.UNKNOWN,
+        ):
             if state in states:
                 # A resource agent can refuse a promotion, so the IP waits for the result.
-                is_promoting = state == "starting" and parts[0] in self.status.promotable
-                return "promoting" if is_promoting else "started" if state == RUNNING else state
-        return "stopped"
+                is_promoting = state == ServiceState.STARTING and parts[0] in self.status.promotable
+                return ServiceState.UNPROMOTED if is_promoting else state
+        return ServiceState.STOPPED
 
-    def _get_part_state(self, part: str, node: str) -> str:
-        """Return one of `eip_contract.service.SERVICE_STATES`."""
+    def _get_part_state(self, part: str, node: str) -> ServiceState:
         if part in self.configuration.bundles:
-            return UNKNOWN
+            return ServiceState.UNKNOWN
         state = self.status.get_state(part, node)
-        if state not in ("stopped", "unpromoted"):
+        if state not in _INACTIVE_STATES:
             return state
-        if state == "stopped" and self._probed is not None and (part, node) not in self._probed:
-            return UNKNOWN
+        if (
+            state == ServiceState.STOPPED
+            and self._probed is not None
+            and (part, node) not in self._probed
+        ):
+            return ServiceState.UNKNOWN
         if self._get_mode(part) is Mode.DISABLED:
-            return DISABLED
-        return UNMANAGED if part in self.status.unmanaged else state
+            return ServiceState.DISABLED
+        return ServiceState.UNMANAGED if part in self.status.unmanaged else state
 
     def _get_mode(self, part: str) -> Mode:
         # An unmanaged resource keeps running even if it is disabled.
@@ -122,17 +137,17 @@ class ClusterView:
             return Mode.UNMANAGED
         return Mode.DISABLED if part in self._disabled else Mode.MANAGED
 
-    def _build_instance(self, states: Mapping[str, str], node: str) -> ServiceInstance:
+    def _build_instance(self, states: Mapping[str, ServiceState], node: str) -> ServiceInstance:
         """Return the worst state among a service's parts on a node, and the part that is in it."""
         worst = min(states.values(), key=_STATES_WORST_FIRST.index)
-        if worst == RUNNING:
-            return ServiceInstance(node)
+        if worst == ServiceState.RUNNING:
+            return ServiceInstance(node, worst)
         # Name a cause, and not a part that only waits for it.
         candidates = [part for part, state in states.items() if state == worst]
         waiting = self.configuration.find_dependents(candidates)
         part = next((each for each in candidates if each not in waiting), candidates[0])
-        has_failed = worst in ("stopped", "unpromoted") and self.status.find_failure(part, node)
-        return ServiceInstance(node, "failed" if has_failed else worst, part)
+        has_failed = worst in _INACTIVE_STATES and self.status.find_failure(part, node)
+        return ServiceInstance(node, ServiceState.FAILED if has_failed else worst, part)
 
     def _list_failures(self, parts: list[str], node: str) -> tuple[Failure, ...]:
         failures = filter(None, (self.status.find_failure(part, node) for part in parts))

@@ -11,9 +11,9 @@ import pytest
 from eip_agent.cluster import Cluster
 from eip_agent.config import Settings
 from eip_agent.finding import Finding, Level
-from eip_agent.pacemaker import checks, manager
+from eip_agent.pacemaker import doctor_checks, manager
 from eip_agent.pacemaker.setup.plan import ALERT_AGENT, plan_setup
-from eip_contract import fencing
+from eip_contract.report import FencingState
 
 from tests.e2e.pacemaker.clusters import BUNDLE, EIP, PRIMARY, REPLICA, build, database, started
 from tests.support.agent.cibs import colocate, locate, op_history, parameters, primitive
@@ -61,7 +61,7 @@ def load(
 def run_checks(resource: str = "eip", absent_ip: str = "", ip: str = IP) -> list[Finding]:
     """Return the findings that are not `ok`."""
     ips, absent_ips = ({resource: each} if each else {} for each in (ip, absent_ip))
-    findings = checks.run_checks(Settings(resources=(resource,)), ips, absent_ips)
+    findings = doctor_checks.run_checks(Settings(resources=(resource,)), ips, absent_ips)
     problems = [each for each in findings if each.level is not Level.OK]
     assert all("Run: " in each.remediation for each in problems)
     return problems
@@ -160,8 +160,8 @@ def test_lost_node_that_awaits_fencing_is_a_warning(cluster: OfflineCluster) -> 
 def test_failed_fencing_is_a_failure() -> None:
     """The fencing history is not in the CIB, so this test cannot use `crm_mon`."""
     cib = ET.fromstring(build(DEVICE))  # noqa: S314 - the test's own XML
-    state = Cluster("n2", fencing={"n1": fencing.FAILED, "n3": fencing.DOWN})
-    findings = list(checks.check_fencing(cib, state))
+    state = Cluster("n2", fencing={"n1": FencingState.FAILED, "n3": FencingState.CLEAN})
+    findings = list(doctor_checks.check_fencing(cib, state))
     assert_only(findings, Level.FAILURE, "Fencing", "failed to fence n1")
 
 

@@ -14,14 +14,15 @@ from eip_agent.aws.ec2 import Ec2Client, check_access
 from eip_agent.aws.http import AwsError, Endpoint, EndpointSelector
 from eip_agent.aws.imds import CredentialCache, ImdsClient
 from eip_agent.config import Settings
-from eip_contract.state import SETTLED, AddressStatus, ElasticIp, NodeStatus, OverlayIp
+from eip_contract.address import Address, ElasticIp, OverlayIp
+from eip_contract.state import Node
 
 from tests.support.agent.fake_node import FakeNode
 from tests.support.agent.hostile import build_response
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.world import World
 
-ADDRESS = AddressStatus("eip", "", ElasticIp("", 0), None, 0, SETTLED, None, None)
+ADDRESS = Address("eip", ElasticIp("", 0), "")
 OVERLAY_ROUTE = "10.99.0.10/32"
 
 
@@ -49,16 +50,16 @@ def ec2(aws: AwsEmulator) -> Ec2Client:
     return build_client(aws, aws.endpoint_url)
 
 
-def get_node(world: World, name: str = "n2") -> NodeStatus:
+def get_node(world: World, name: str = "n2") -> Node:
     node = world.nodes[name]
-    return NodeStatus(name, interface_id=node.interface_id, private_ips=node.private_ips)
+    return Node(node.instance_id, node.interface_id, node.private_ips)
 
 
 def get_interfaces(world: World, *names: str) -> set[str]:
     return {world.nodes[name].interface_id for name in names}
 
 
-def get_address(world: World, resource: str, destination: str = OVERLAY_ROUTE) -> AddressStatus:
+def get_address(world: World, resource: str, destination: str = OVERLAY_ROUTE) -> Address:
     if resource in world.overlays:
         overlay_ip = OverlayIp(destination, world.overlays[resource].tables, world.cluster_id)
         ip = destination.partition("/")[0]
@@ -155,7 +156,7 @@ def test_only_a_running_instance_is_running(aws: AwsEmulator, ec2: Ec2Client, wo
 def test_check_needs_each_permission_and_moves_nothing(
     ec2: Ec2Client, world: World, resource: str, actions: tuple[str, ...]
 ) -> None:
-    arguments = ec2, get_address(world, resource), world.nodes["n2"].instance_id, get_node(world)
+    arguments = ec2, get_address(world, resource), get_node(world)
     check_access(*arguments)
     assert world.holder(resource) == "n1"
     world.revoke_fallback()
@@ -173,7 +174,7 @@ def test_denied_association_names_the_tag_of_the_interface(
     tags = {"Resources": [n2.interface_id], "Tags": [{"Key": "eip-arbiter:instance-arn"}]}
     aws.client("ec2", "lab").delete_tags(**tags)
     with pytest.raises(AwsError, match=f"eip-arbiter:instance-arn tag of {n2.interface_id}"):
-        check_access(ec2, get_address(world, "eip"), n2.instance_id, get_node(world))
+        check_access(ec2, get_address(world, "eip"), get_node(world))
 
 
 def test_call_uses_the_other_endpoint_if_the_preferred_one_is_unreachable(
@@ -212,4 +213,4 @@ def test_unexpected_response_is_an_error_and_never_evidence(
     with pytest.raises(AwsError, match="the response cannot be read"):
         ec2.locate(address)
     with pytest.raises(AwsError, match="the response cannot be read"):
-        ec2.move(address, NodeStatus(), is_dry_run=True)
+        ec2.move(address, Node("", "", ()), is_dry_run=True)

@@ -11,22 +11,16 @@ import pytest
 from eip_agent import __version__, doctor
 from eip_agent.config import Settings
 from eip_agent.finding import Finding, Level
-from eip_contract.state import (
-    SETTLED,
-    AddressStatus,
-    ClusterStatus,
-    ElasticIp,
-    NodeStatus,
-    OverlayIp,
-)
+from eip_contract.address import Address, ElasticIp, OverlayIp
+from eip_contract.state import ClusterState, Node
 
 from tests.support.agent.fake_commands import FakeCommands
 from tests.support.agent.fake_node import ME, PUBLIC_IP, FakeNode, wait_until
 
 SETTINGS = Settings(cluster_id="web")
 PRIMARY, SECONDARY = "10.0.0.10", "10.0.0.11"
-NODE = NodeStatus(interface_id="eni-1", private_ips=(PRIMARY, SECONDARY))
-ADDRESS = AddressStatus("eip", PUBLIC_IP, ElasticIp("eipalloc-1", 0), None, 1, SETTLED, None, None)
+NODE = Node(ME, "eni-1", (PRIMARY, SECONDARY))
+ADDRESS = Address("eip", ElasticIp("eipalloc-1", 0), PUBLIC_IP)
 ON_SECONDARY = replace(ADDRESS, floating_ip=ElasticIp("eipalloc-1", 1))
 OVERLAY = replace(
     ADDRESS, ip="10.99.0.10", floating_ip=OverlayIp("10.99.0.10/32", ("rtb-1",), "web")
@@ -34,8 +28,8 @@ OVERLAY = replace(
 PUBLIC_ENDPOINT = "52.94.0.1"
 
 
-def build_status(node: NodeStatus = NODE, address: AddressStatus = ADDRESS) -> ClusterStatus:
-    return ClusterStatus(1, {address.resource: address}, {ME: node})
+def build_state(node: Node = NODE, address: Address = ADDRESS) -> ClusterState:
+    return ClusterState("web", 1, {ME: node}, {address.resource: address})
 
 
 class Doctor:
@@ -176,17 +170,20 @@ def test_outdated_daemon_needs_a_restart(change: dict[str, Any], level: Level | 
 @pytest.mark.parametrize(
     ("status", "text"),
     [
-        (build_status(NodeStatus()), "has not found the tag eip-arbiter:cluster=web"),
-        (build_status(NODE._replace(tag_errors="bad interface")), "invalid tags: bad interface"),
-        (build_status(NODE._replace(endangered_ip="192.0.2.9")), "own Elastic IP 192.0.2.9"),
-        (build_status(address=OVERLAY), "source/destination check"),
+        (replace(build_state(), nodes={}), "has not found the tag eip-arbiter:cluster=web"),
+        (build_state(replace(NODE, tag_errors="bad interface")), "invalid tags: bad interface"),
         (
-            build_status(NODE._replace(missing_private_ips=(SECONDARY,)), ON_SECONDARY),
+            build_state(replace(NODE, own_elastic_ips={PRIMARY: "192.0.2.9"})),
+            "own Elastic IP 192.0.2.9",
+        ),
+        (build_state(address=OVERLAY), "source/destination check"),
+        (
+            build_state(replace(NODE, missing_private_ips=(SECONDARY,)), ON_SECONDARY),
             f"does not have the private IP {SECONDARY}",
         ),
     ],
 )
-def test_instance_that_cannot_take_the_ip_fails(status: ClusterStatus, text: str) -> None:
+def test_instance_that_cannot_take_the_ip_fails(status: ClusterState, text: str) -> None:
     findings = doctor.check_registration(SETTINGS, status, ME)
     (failure,) = (each for each in findings if each.level is Level.FAILURE)
     assert text in failure.message
@@ -204,9 +201,9 @@ def test_instance_that_cannot_take_the_ip_fails(status: ClusterStatus, text: str
     ],
 )
 def test_route_is_at_risk_only_via_the_private_ip_of_an_elastic_ip(
-    address: AddressStatus, endpoint_ip: str, source_ip: str, level: Level
+    address: Address, endpoint_ip: str, source_ip: str, level: Level
 ) -> None:
-    status = build_status(address=address)
+    status = build_state(address=address)
     assert doctor.check_route(status, ME, endpoint_ip, source_ip).level is level
 
 
@@ -223,6 +220,6 @@ def test_route_is_at_risk_only_via_the_private_ip_of_an_elastic_ip(
     ],
 )
 def test_destination_ip_is_absent_only_if_it_is_known_and_not_local(
-    address: AddressStatus, local_ips: list[str], absent_ip: str
+    address: Address, local_ips: list[str], absent_ip: str
 ) -> None:
-    assert doctor.find_absent_ip(build_status(address=address), ME, "eip", local_ips) == absent_ip
+    assert doctor.find_absent_ip(build_state(address=address), ME, "eip", local_ips) == absent_ip

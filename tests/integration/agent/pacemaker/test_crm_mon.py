@@ -6,8 +6,8 @@ import xml.etree.ElementTree as ET
 
 import pytest
 from eip_agent.cluster import ClusterError
-from eip_agent.pacemaker.commands import parse_xml
 from eip_agent.pacemaker.crm_mon import ResourceStatus, parse_nodes
+from eip_agent.pacemaker.runner import parse_xml
 
 from tests import ROOT
 

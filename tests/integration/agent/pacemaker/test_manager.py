@@ -9,8 +9,8 @@ import pytest
 from eip_agent.cluster import Cluster, ClusterError, PublishInstanceId
 from eip_agent.config import Settings
 from eip_agent.pacemaker import corosync
-from eip_agent.pacemaker.commands import run
 from eip_agent.pacemaker.manager import ALERT_PIPE, PacemakerManager
+from eip_agent.pacemaker.runner import run
 
 from tests import ROOT
 from tests.support.agent.cibs import cib, op_history, primitive

@@ -19,7 +19,7 @@ from typing import Any
 from eip_contract.report import SchemaVersionError
 from eip_contract.validation import NAME_PATTERN, format_untrusted
 
-from eip_arbiter.api import commands, failover, queries
+from eip_arbiter.api import administration, failover, queries
 from eip_arbiter.api.requests import (
     MAX_ATTEMPTS,
     ConflictError,
@@ -55,9 +55,9 @@ ACTIONS = {
     "failover": Action(failover.request_failover),
     "switchover": Action(failover.request_failover),
     "cancel": Action(failover.cancel),
-    "silence": Action(commands.silence),
-    "remove-node": Action(commands.remove_node),
-    "leave": Action(commands.leave),
+    "silence": Action(administration.silence),
+    "remove-node": Action(administration.remove_node),
+    "leave": Action(administration.leave),
 }
 """All actions, by the value of a request's `action` field."""
 

@@ -3,20 +3,6 @@
 Each response has a `message` for people, and fields with the same information for scripts. Every
 action except `list` requires the request field `cluster`. Those actions raise `RefusedError` if the
 cluster is unknown.
-
-Terms:
-    arbiter: The control plane, which decides which node gets each floating IP (`Address`).
-    holder: The active node, which is the node that a floating IP is assigned to.
-    claim: A node's report that it is starting or running the service, and so needs the IP.
-    challenge: A period that starts when another node claims the holder's IP. The holder loses the
-        IP unless it reports before the challenge expires.
-    grant: The arbiter's decision to assign an IP to a node. Each grant increments the IP's `term`.
-    failover request: An operator's pending request to move the service and its IP to another node.
-    verified node: A node that the arbiter accepts as a cluster member. Once two nodes have seen
-        each other in Corosync, the cluster's EC2 tag alone no longer makes an instance a member.
-    reconciler: The scheduled function that checks each cluster against EC2 once a minute.
-    EC2 dry run: A call that asks EC2 whether it would allow a move, without making the move.
-    context: A `RuleContext`, which is a cluster's state, one of its IPs and the current time.
 """
 
 from __future__ import annotations
@@ -26,8 +12,10 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
+from eip_contract.address import ElasticIp
+from eip_contract.records import to_map
 from eip_contract.report import ReportRejected
-from eip_contract.state import ElasticIp
+from eip_contract.state import ClusterState, Node
 
 from eip_arbiter.api.requests import (
     Dependencies,
@@ -39,7 +27,6 @@ from eip_arbiter.api.requests import (
 from eip_arbiter.arbitration.discovery import plan_sync
 from eip_arbiter.decision import decide
 from eip_arbiter.decision.context import RuleContext
-from eip_arbiter.decision.models import Address, ClusterState, Node
 from eip_arbiter.health.addresses import AddressHealth
 from eip_arbiter.health.checker import ClusterHealth
 from eip_arbiter.health.models import SEVERITY_LABELS, STATE_BY_SEVERITY, CheckResult, Ec2Reader
@@ -50,7 +37,15 @@ from eip_arbiter.health.readiness import (
     unreachable_reason,
 )
 from eip_arbiter.health.serving import find_node_with_ip
-from eip_arbiter.ports import TAG_CLUSTER, TAG_STACK, UNAUTHORIZED, Ec2Error, StoreError, TagScan
+from eip_arbiter.ports import (
+    TAG_CLUSTER,
+    TAG_STACK,
+    UNAUTHORIZED,
+    Ec2Error,
+    StoreError,
+    TaggedAddress,
+    TagScan,
+)
 from eip_arbiter.reconciler import dry_runs
 from eip_arbiter.reconciler.loop import find_ec2_faults
 from eip_arbiter.text import build_command, format_age, format_time, format_timestamp, join_names
@@ -168,7 +163,7 @@ def get_history(deps: Dependencies, payload: Payload) -> dict[str, Any]:
                 "term": entry.term,
                 "kind": entry.kind,
                 "rule": entry.rule,
-                "facts": entry.facts.to_json(),
+                "facts": to_map(entry.facts),
                 "message": entry.message,
             }
             for entry in entries
@@ -268,7 +263,7 @@ def _format_address(cluster: ClusterHealth, health: AddressHealth) -> dict[str, 
     """
     context, address = health.context, health.context.address
     decision = decide(context.state, address.resource, context.policy, context.now_ms)
-    since_ms = address.changed_at_ms or None
+    since_ms = address.decision.changed_at_ms or None
     state_if_up = "ok" if health.failover == health.serving == "yes" else "at_risk"
     ip = address.floating_ip
     return {
@@ -276,7 +271,7 @@ def _format_address(cluster: ClusterHealth, health: AddressHealth) -> dict[str, 
         "address": address.ip,
         "private_ip_index": ip.private_ip_index if isinstance(ip, ElasticIp) else None,
         "active_node": context.holder.name if context.holder else None,
-        "active_instance": address.holder,
+        "active_instance": address.decision.holder,
         "since": format_timestamp(since_ms) if since_ms else None,
         "since_ms": since_ms,
         "down_since_ms": cluster.get_outage_start(health),
@@ -284,11 +279,11 @@ def _format_address(cluster: ClusterHealth, health: AddressHealth) -> dict[str, 
         "serving": health.serving,
         "service": list(health.service_resources),
         "failover": health.failover,
-        "term": address.term,
-        "phase": address.phase.value,
-        "granted_by": address.rule,
+        "term": address.decision.term,
+        "phase": address.decision.phase.value,
+        "granted_by": address.decision.rule,
         "request": _format_request(context),
-        "split_brain": address.split_brain_claimant is not None,
+        "split_brain": address.decision.split_brain_claimant is not None,
         "now": {"rule": decision.rule.value, "message": decision.message},
     }
 
@@ -305,7 +300,7 @@ def _format_fallback(cluster: ClusterHealth) -> dict[str, Any]:
 def _format_request(context: RuleContext) -> dict[str, Any] | None:
     """Return the IP's pending failover request as response fields, or None if there is none."""
     # IPs that move together share one failover request, which is stored on `request_address`.
-    request = context.request_address.request
+    request = context.request_address.decision.request
     if request is None:
         return None
     return {
@@ -440,7 +435,7 @@ def _check_node_tags(
         yield "tags", False, f"The {TAG_CLUSTER} tag may be missing on {names}. Run: {join_command}"
 
 
-def _check_stack_tags(tagged: Iterable[Address], join_command: str) -> Iterator[Check]:
+def _check_stack_tags(tagged: Iterable[TaggedAddress], join_command: str) -> Iterator[Check]:
     """Yield a passed check with advice for each floating IP whose tags name no stack."""
     for address in tagged:
         if TAG_STACK in address.absent_tags:

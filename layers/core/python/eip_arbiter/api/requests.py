@@ -2,13 +2,6 @@
 
 An action reads its fields from a `Payload`, loads the cluster's state from DynamoDB, and then
 either returns a response or raises `RefusedError`.
-
-Terms:
-    arbiter: The control plane, which decides which node of a cluster gets each floating IP.
-    address: A floating IP, identified by the name of the Pacemaker resource that it follows.
-    reconciler: The scheduled function that checks every cluster for problems once a minute.
-    silence: A period during which no alerts are sent for one problem, or only DOWN alerts are sent
-        for a cluster.
 """
 
 from __future__ import annotations
@@ -19,8 +12,10 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Any, Protocol
 
+from eip_contract.address import Address
+from eip_contract.state import ClusterState, Node
+
 from eip_arbiter.arbitration.arbiter import Arbiter
-from eip_arbiter.decision.models import Address, ClusterState, Node
 from eip_arbiter.health.checker import FleetReader, HealthChecker
 from eip_arbiter.health.models import DryRuns, Ec2Reader
 from eip_arbiter.ports import Committed, Conflict, Store, StoreError

@@ -19,10 +19,10 @@ from eip_contract.envelope import (
     parse_url_request,
 )
 from eip_contract.report import ReportRejected
+from eip_contract.state import ClusterState
 
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.arbitration.ratelimit import ReportLimiter
-from eip_arbiter.decision.models import ClusterState
 from eip_arbiter.ports import LambdaContext
 
 URL_SOURCE = "the function URL"

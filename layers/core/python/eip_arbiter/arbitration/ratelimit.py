@@ -16,8 +16,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from eip_contract.report import NodeReport, ReportRejected
-
-from eip_arbiter.decision.models import MAX_INCARNATION_AHEAD_SECONDS
+from eip_contract.state import MAX_INCARNATION_AHEAD_SECONDS
 
 TOKENS_PER_SECOND = 5.0
 """The refill rate of a token bucket. An agent sends up to four reports per second, plus changes."""

@@ -26,6 +26,7 @@ from botocore.exceptions import (
     SSLError,
 )
 from botocore.parsers import ResponseParserError
+from eip_contract.address import FailureKind
 
 from eip_arbiter.config import (
     EC2_CONNECT_SECONDS,
@@ -35,7 +36,6 @@ from eip_arbiter.config import (
     QUICK_ATTEMPTS,
     QUICK_TIMEOUT_SECONDS,
 )
-from eip_arbiter.decision.models import FailureKind
 from eip_arbiter.ports import ALREADY_ASSOCIATED, Ec2Error
 
 THROTTLING_CODES = (

@@ -1,11 +1,7 @@
 """Read instances and floating IPs from EC2, and move Elastic IPs.
 
-A floating IP is an address that the arbiter keeps on a cluster's active node. There are two kinds,
-and each kind has a provider that makes the EC2 calls:
-
-- An Elastic IP is moved by `ElasticIpProvider`.
-- An overlay IP is a private address that route tables direct to a node. It is moved by
-  `routes.RouteProvider`.
+Each kind of floating IP has a provider that makes the EC2 calls: `ElasticIpProvider`, or
+`routes.RouteProvider` for an overlay IP.
 
 The `Ec2` class combines the providers and finds a cluster's instances by their tags. "Stack" means
 the CloudFormation stack that this code is deployed in.
@@ -19,7 +15,14 @@ from functools import partial
 from ipaddress import IPv4Address
 from typing import TYPE_CHECKING, Any, Protocol
 
-from eip_contract.state import ElasticIp, OverlayIp
+from eip_contract.address import (
+    Ec2Observation,
+    ElasticIp,
+    FailureKind,
+    Location,
+    OverlayIp,
+)
+from eip_contract.state import Node
 
 from eip_arbiter.aws.clients import (
     EC2_CONFIG,
@@ -42,7 +45,6 @@ from eip_arbiter.aws.tags import (
     validate_stack_tag,
 )
 from eip_arbiter.config import EC2_RETRY_WINDOW_SECONDS, Settings
-from eip_arbiter.decision.models import Address, FailureKind, Node
 from eip_arbiter.ports import (
     DEADLINE_TOO_NEAR,
     ROUTES_NOT_CHANGED,
@@ -54,6 +56,7 @@ from eip_arbiter.ports import (
     Association,
     Ec2Error,
     FloatingIps,
+    TaggedAddress,
     TaggedAddresses,
     TagScan,
 )
@@ -297,7 +300,7 @@ class Ec2:
             raise next(iter(errors.values()))
         return TagScan(clusters, {kind: str(error) for kind, error in errors.items()})
 
-    def describe_addresses(self, cluster_id: str) -> tuple[Address, ...]:
+    def describe_addresses(self, cluster_id: str) -> tuple[TaggedAddress, ...]:
         """Return the floating IPs of all kinds that are tagged for the cluster.
 
         Raises:
@@ -403,17 +406,20 @@ def build_ec2(
 # Parsing of EC2 responses.
 
 
-def _parse_address(elastic_ip: AddressTypeDef, stack: str) -> Address:
-    """Convert a DescribeAddresses entry to an `Address`, and validate its tags for `stack`."""
+def _parse_address(elastic_ip: AddressTypeDef, stack: str) -> TaggedAddress:
+    """Convert a DescribeAddresses entry to a `TaggedAddress`, and validate its tags for `stack`."""
     tags = tags_to_dict(elastic_ip.get("Tags", []))
-    return Address(
+    interface_id = elastic_ip.get("NetworkInterfaceId")
+    return TaggedAddress(
         resource=tags.get(TAG_RESOURCE) or DEFAULT_RESOURCE,
         floating_ip=ElasticIp(elastic_ip["AllocationId"], read_integer(tags, TAG_PRIVATE_IP_INDEX)),
         ip=_get_public_ip(elastic_ip),
         absent_tags=list_absent_tags(tags),
         tag_errors=validate_stack_tag(tags, stack) or validate_address_tags(tags),
-        association_id=elastic_ip.get("AssociationId") or None,
-        interface_id=elastic_ip.get("NetworkInterfaceId") or None,
+        observed=Ec2Observation(
+            location=Location(interface_id) if interface_id else None,
+            association_id=elastic_ip.get("AssociationId") or None,
+        ),
     )
 
 
@@ -422,8 +428,8 @@ def _parse_association(elastic_ip: AddressTypeDef) -> Association | None:
     if not elastic_ip.get("AssociationId"):
         return None
     return Association(
+        location=Location(elastic_ip.get("NetworkInterfaceId", "")),
         association_id=elastic_ip["AssociationId"],
-        interface_id=elastic_ip.get("NetworkInterfaceId", ""),
         private_ip=elastic_ip.get("PrivateIpAddress", ""),
     )
 

@@ -1,13 +1,12 @@
 """Reads clusters in batches from DynamoDB, and stores the results of their health checks.
 
-The operator API, the dashboard and the reconciler use this module. The *reconciler* is the function
-that checks the *fleet* once a minute. The fleet consists of all clusters of the stack.
+The operator API, the dashboard and the reconciler use this module.
 
 In addition to each cluster's state and history (see the `dynamodb` module), this module uses the
 following items of the same table (partition key / sort key):
 
 - `cluster#<id>` / `check`: The *check item*. It holds the result of the cluster's last check, its
-  last dry runs and its silences. A *silence* suppresses alerts for a limited time.
+  last dry runs and its silences.
 - `fleet` / `clusters`, `clusters-1`, ...: The IDs of all clusters, split into pages.
 - `fleet` / `last-run`: When the reconciler's last run began, and until when it excludes other runs.
 """
@@ -18,14 +17,14 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from eip_contract.history import HistoryEntry
+from eip_contract.records import from_map, to_map
 from eip_contract.report import SchemaVersionError
-from eip_contract.state import STATE_SORT_KEY, cluster_partition_key
+from eip_contract.state_item import STATE_SORT_KEY, cluster_partition_key, decode_state
 from eip_contract.validation import PARSE_ERRORS
 
 from eip_arbiter.aws.dynamodb import Expression, Table, decode_item, translate_errors
-from eip_arbiter.aws.records import from_map, to_map
-from eip_arbiter.aws.state_item import Changes, decode_state
-from eip_arbiter.decision.models import HistoryEntry
+from eip_arbiter.aws.state_updates import ItemUpdate
 from eip_arbiter.health.checker import ClusterRecord
 from eip_arbiter.health.models import CheckResult, DryRuns
 from eip_arbiter.ports import StoreError
@@ -108,7 +107,7 @@ class DynamoDbFleetStore(Table):
 
     def save_check(self, cluster_id: str, result: CheckResult) -> None:
         """Store the result of a cluster's check, leaving the dry runs and silences unchanged."""
-        changes: Changes = {("result",): encode_check_result(result)}
+        changes: ItemUpdate = {("result",): encode_check_result(result)}
         self._update_item(cluster_id, changes, sort_key=CHECK_SORT_KEY)
 
     def save_dry_runs(self, cluster_id: str, dry_runs: DryRuns) -> None:
@@ -121,7 +120,9 @@ class DynamoDbFleetStore(Table):
         `until_ms` maps a problem's key to the time when its silence ends. A time of 0 removes the
         silence.
         """
-        changes: Changes = {(SILENCE_PREFIX + name,): end or None for name, end in until_ms.items()}
+        changes: ItemUpdate = {
+            (SILENCE_PREFIX + name,): end or None for name, end in until_ms.items()
+        }
         self._update_item(cluster_id, changes, sort_key=CHECK_SORT_KEY)
 
     def begin_run(self, at_ms: int, until_ms: int) -> bool:

@@ -33,7 +33,7 @@ MAX_PART_BYTES = 100_000
 _DOWN, _AT_RISK, _RESOLVED, _MOVED = _CATEGORIES = ("DOWN", "at risk", "resolved", "moved")
 """The categories of notifications, most important first."""
 
-Changes = Mapping[str, Sequence[Notification]]
+NotificationsByCluster = Mapping[str, Sequence[Notification]]
 """The notifications of each cluster, oldest first, by cluster ID."""
 
 
@@ -43,7 +43,7 @@ class SnsMailer:
     def __init__(self, sns: Any, settings: Settings, telemetry: Telemetry) -> None:
         self._sns, self._settings, self._telemetry = sns, settings, telemetry
 
-    def send(self, changes: Changes, down_ids: Sequence[str]) -> bool:
+    def send(self, changes: NotificationsByCluster, down_ids: Sequence[str]) -> bool:
         """Send one email with all notifications, and return True if SNS accepted it."""
         subject, body = format_email(changes, down_ids, self._settings)
         try:
@@ -57,7 +57,9 @@ class SnsMailer:
         return True
 
 
-def format_email(changes: Changes, down_ids: Sequence[str], settings: Settings) -> tuple[str, str]:
+def format_email(
+    changes: NotificationsByCluster, down_ids: Sequence[str], settings: Settings
+) -> tuple[str, str]:
     """Return the subject and the plain-text body of an email. Outages come first.
 
     Args:

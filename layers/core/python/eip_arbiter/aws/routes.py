@@ -33,7 +33,7 @@ from typing import TYPE_CHECKING
 import boto3
 from botocore.config import Config
 from botocore.session import Session
-from eip_contract.state import OverlayIp
+from eip_contract.address import Ec2Observation, FailureKind, Location, OverlayIp
 
 from eip_arbiter.aws.clients import call_dry_run, call_once, call_paginated, call_with_reconnect
 from eip_arbiter.aws.tags import (
@@ -46,7 +46,6 @@ from eip_arbiter.aws.tags import (
     validate_stack_tag,
 )
 from eip_arbiter.config import EC2_CALL_MS, EC2_CONNECT_SECONDS, EC2_READ_SECONDS
-from eip_arbiter.decision.models import Address, FailureKind, build_location_id
 from eip_arbiter.ports import (
     DEADLINE_TOO_NEAR,
     ROUTES_NOT_CHANGED,
@@ -54,6 +53,7 @@ from eip_arbiter.ports import (
     TAG_STACK,
     Association,
     Ec2Error,
+    TaggedAddress,
     TaggedAddresses,
 )
 
@@ -167,8 +167,8 @@ class TaggedOverlayIp:
         tag_errors = self.tags[0].validate(destination)
         return tag_errors or _validate_outside_vpc(destination, self.tables[0])
 
-    def to_address(self, prefix_list_error: str = "", stack: str = "") -> Address:
-        """Convert the overlay IP to the `Address` record that the arbiter uses for any floating IP.
+    def to_address(self, prefix_list_error: str = "", stack: str = "") -> TaggedAddress:
+        """Convert the overlay IP to the record that the arbiter uses for any floating IP.
 
         Args:
             prefix_list_error: Why the destination's prefix list is invalid. It is "" if the list is
@@ -183,14 +183,16 @@ class TaggedOverlayIp:
             # use outside the cluster. Treat the IP as unassociated instead.
             association = None
         error = self.validate() or prefix_list_error or validate_stack_tag(tag.options, stack)
-        return Address(
+        observed = Ec2Observation()
+        if association:
+            observed = Ec2Observation(association.location, association.association_id or None)
+        return TaggedAddress(
             resource=tag.resource,
             floating_ip=self.overlay,
             ip=self.overlay.destination.partition("/")[0],
             tag_errors=error,
             absent_tags=list_absent_tags(tag.options),
-            association_id=association.association_id if association else None,
-            interface_id=association.interface_id if association else None,
+            observed=observed,
         )
 
     def find_untagged_routes(
@@ -637,17 +639,9 @@ def _validate_outside_vpc(destination: str, table: RouteTableTypeDef) -> str:
 def _build_association(
     overlay: OverlayIp, tables: Iterable[RouteTableTypeDef]
 ) -> Association | None:
-    """Return the target of an overlay IP's routes, or None if no table has a route for the IP.
-
-    If all tables have the same target, `interface_id` is that target's ID. Otherwise,
-    `interface_id` lists each table's target (`rtb-1=eni-1,rtb-2=eni-2`). Such a list matches no
-    node's interface, so a partly moved IP never appears to be on a node.
-    """
-    targets = _get_targets(tables, overlay.destination)
-    if not any(targets.values()):
-        return None
-    interface_id = build_location_id(targets)
-    return Association(interface_id, interface_id, private_ip="")
+    """Return the target of an overlay IP's routes, or None if no table has a route for the IP."""
+    location = Location.from_routes(_get_targets(tables, overlay.destination))
+    return Association(location, location.interface_id) if location else None
 
 
 def _get_targets(tables: Iterable[RouteTableTypeDef], destination: str) -> dict[str, str]:

@@ -6,10 +6,12 @@ pass in everything, and they store and apply the result.
 - `ranking` chooses the node that should have an IP. Start reading there.
 - `steps` compares that choice with the IP's location, and returns the next step.
 - `reasons` names the causes of those steps.
-- `requests` ends operators' failover requests.
+- `failover_requests` ends operators' failover requests.
 - `silence`, `witness`, `liveness` and `context` interpret the nodes' reports.
 - `membership` tracks which instances belong to the cluster.
-- `models` defines the cluster state.
+- `policy` has the timeouts.
+
+`eip_contract.state` defines the cluster state.
 """
 
 from eip_arbiter.decision.steps import decide

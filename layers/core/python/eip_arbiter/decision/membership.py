@@ -19,10 +19,11 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import replace
 
-from eip_contract.report import NodeReport
+from eip_contract.address import Phase
+from eip_contract.report import NodeReport, ResourceState
+from eip_contract.state import ClusterState, Membership, Node
 
 from eip_arbiter.decision import liveness
-from eip_arbiter.decision.models import ClusterState, Membership, Node, Phase
 
 MAX_REMOVED = 8
 """How many removed instances a cluster remembers. Without a limit, the list would only grow."""
@@ -42,7 +43,9 @@ def update_membership(state: ClusterState, report: NodeReport) -> Membership:
     if not membership.members:
         return _build_first_membership(state, report)
     peer_ids = living_ids & _find_admissible_peers(state, report)
-    holder_ids = living_ids.intersection(address.holder for address in state.addresses.values())
+    holder_ids = living_ids.intersection(
+        address.decision.holder for address in state.addresses.values()
+    )
     # A terminated member still counts in the update that removes it, because it can be the only
     # peer that a new node has seen. After that update, another member must confirm the new node.
     known_ids = {*state.membership.members, *membership.joining}
@@ -60,7 +63,7 @@ def update_membership(state: ClusterState, report: NodeReport) -> Membership:
     # A node that has just joined sees the other nodes before it learns their instance IDs, so its
     # list of peers can be incomplete. List the sender as unverified only once it has identified
     # every node that it sees (the + 1 is the sender itself), or has a pending claim.
-    is_conclusive = report.pending_claims or len(report.peers) + 1 >= len(report.pacemaker.members)
+    is_conclusive = report.pending_claims or len(report.peers) + 1 >= len(report.members)
     is_unlisted = sender_id not in holder_ids and sender_id not in membership.unverified
     if is_conclusive and is_unlisted and report.corosync_cluster:
         unverified = {**membership.unverified, sender_id: report.corosync_cluster}
@@ -111,7 +114,9 @@ def is_kept_without_tag(state: ClusterState, node: Node, tagged_for: str, now_ms
     is_member = node.instance_id in state.membership.members
     if tagged_for:
         return is_member and liveness.is_fresh(node, now_ms)
-    is_holder = any(address.holder == node.instance_id for address in state.addresses.values())
+    is_holder = any(
+        address.decision.holder == node.instance_id for address in state.addresses.values()
+    )
     trusted = state.verified_nodes
     is_seen = node.instance_id in trusted and any(
         peer.report and peer.name != node.name and node.name in peer.report.members
@@ -126,7 +131,7 @@ def _find_admissible_peers(state: ClusterState, report: NodeReport) -> set[str]:
     The node name alone is not enough, because a replacement often has the removed node's name.
     `absent_peers` alone is not enough either, because it ignores Pacemaker's membership.
     """
-    named = {id_ for id_, node in state.nodes.items() if node.name in report.pacemaker.members}
+    named = {id_ for id_, node in state.nodes.items() if node.name in report.members}
     present = named.difference(report.absent_peers)
     return {id_ for id_ in report.peers if id_ in present or id_ not in state.membership.removed}
 
@@ -141,14 +146,15 @@ def _build_first_membership(state: ClusterState, report: NodeReport) -> Membersh
     trusted while there are no members, so a clone could take the IP during such a wait.
     """
     node = state.nodes[report.instance_id]
-    # Each location is the holder's instance ID, or an interface ID if the IP has no holder.
-    ip_locations = {address.holder or address.interface_id for address in state.addresses.values()}
+    has_ip = any(
+        address.decision.holder == node.instance_id
+        if address.decision.holder
+        else address.observed.location == node.location
+        for address in state.addresses.values()
+    )
     first_members = {node.instance_id, *_find_admissible_peers(state, report)}
     first_members -= _find_terminated(state)
-    has_peer_and_ip = len(first_members) > 1 and (
-        ip_locations & {node.instance_id, node.interface_id}
-    )
-    is_founder = has_peer_and_ip and node.instance_id in state.verified_nodes
+    is_founder = has_ip and len(first_members) > 1 and node.instance_id in state.verified_nodes
     return _admit(remove_terminated(state), first_members if is_founder else ())
 
 
@@ -175,10 +181,10 @@ def _admit(
 def _is_serving(state: ClusterState, instance_id: str) -> bool:
     """Return True if the instance holds and serves an IP, and no failover request is pending."""
     return any(
-        (address.holder, address.phase) == (instance_id, Phase.SETTLED)
-        and liveness.get_resource_state(state.nodes[instance_id], resource) == "started"
+        (address.decision.holder, address.decision.phase) == (instance_id, Phase.SETTLED)
+        and liveness.get_resource_state(state.nodes[instance_id], resource) == ResourceState.STARTED
         for resource, address in state.addresses.items()
-    ) and not any(address.request for address in state.addresses.values())
+    ) and not any(address.decision.request for address in state.addresses.values())
 
 
 def _find_terminated(state: ClusterState) -> set[str]:

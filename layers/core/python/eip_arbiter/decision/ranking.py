@@ -12,9 +12,11 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import NamedTuple
 
+from eip_contract.report import NodeState
+from eip_contract.state import Node
+
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
-from eip_arbiter.decision.models import Node
 from eip_arbiter.decision.reasons import Reason
 from eip_arbiter.decision.silence import is_holder_silent
 from eip_arbiter.decision.witness import find_testimony
@@ -149,14 +151,18 @@ def _list_challengers(context: RuleContext) -> list[Challenger]:
         # The nodes of a clone resource are not `claimants` while the holder runs it too.
         request = context.request_for(node)
         is_preferred = request or (context.has_ip(node) and not liveness.shutdown_state(node))
-        since_ms = max(address.changed_at_ms, request.issued_at_ms if request else 0)
+        since_ms = max(address.decision.changed_at_ms, request.issued_at_ms if request else 0)
         if node in context.claimants or (
             is_preferred and context.has_claimed_since(node, since_ms)
         ):
             challengers.append(Challenger(node, node))
             continue
         testimony = find_testimony(context.state, node, address.resource, context.now_ms)
-        if context.holder and testimony and testimony.observed_after_ms > address.changed_at_ms:
+        if (
+            context.holder
+            and testimony
+            and testimony.observed_after_ms > address.decision.changed_at_ms
+        ):
             challengers.append(Challenger(node, testimony.witness))
     return challengers
 
@@ -181,7 +187,7 @@ def _find_absence(
     if not any(is_holder_silent(context, holder, each.reporter) for each in challengers):
         return None
     text = f"{holder.name} stopped reporting"
-    if holder.report and holder.report.pacemaker_state == "unknown":
+    if holder.report and holder.report.pacemaker_state == NodeState.UNKNOWN:
         text = f"Corosync or Pacemaker stopped responding on {holder.name}"
     return Cause(Reason.ACTIVE_NODE_SILENT, text)
 
@@ -206,7 +212,7 @@ def _has_quorum(context: RuleContext, node: Node, candidates: list[Node]) -> boo
 
     A node that is rejoining reports no quorum for a moment, so a peer that sees it also counts.
     """
-    if node.report and node.report.pacemaker_state == "pending":
+    if node.report and node.report.pacemaker_state == NodeState.PENDING:
         return True
     peers = (
         peer
@@ -218,8 +224,8 @@ def _has_quorum(context: RuleContext, node: Node, candidates: list[Node]) -> boo
 
 def _has_sibling_ip(context: RuleContext, node: Node) -> bool:
     return node is not context.holder and any(
-        sibling.holder == node.instance_id
-        and sibling.changed_at_ms > context.address.changed_at_ms
+        sibling.decision.holder == node.instance_id
+        and sibling.decision.changed_at_ms > context.decision.changed_at_ms
         and liveness.has_claimed(node, sibling.resource)
         for sibling in context.group
     )

@@ -12,11 +12,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from eip_arbiter.decision import liveness
-from eip_arbiter.decision.models import MAX_REPORT_DELAY_MS, ClusterState, Node
+from eip_contract.report import JOINED_STATES, ResourceState
+from eip_contract.state import ClusterState, Node
 
-JOINED_STATES = ("online", "standby", "maintenance")
-"""The Pacemaker node states with a reliable view. A joining node may show another partition."""
+from eip_arbiter.decision import liveness
+from eip_arbiter.decision.policy import MAX_REPORT_DELAY_MS
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +94,6 @@ def _is_overruled(testimony: Testimony, resource: str, now_ms: int) -> bool:
     if report is None or not liveness.release_reason(node, resource):
         return False
     # A live agent that reports a failure will claim the IP itself once the resource has recovered.
-    has_failed = liveness.get_resource_state(node, resource) == "failed"
+    has_failed = liveness.get_resource_state(node, resource) == ResourceState.FAILED
     is_newer = report.sent_at_ms >= testimony.observed_after_ms
     return is_newer or (has_failed and liveness.is_fresh(node, now_ms))

@@ -5,15 +5,16 @@ from __future__ import annotations
 from dataclasses import dataclass
 from functools import cached_property
 
-from eip_contract.service import DISABLED, NEW, RESTARTED, RUNNING, UNMANAGED
+from eip_contract.report import CLAIMING_STATES, NodeState, ResourceState
+from eip_contract.service import ServiceState
+from eip_contract.state import Node
 
 from eip_arbiter.decision.context import RuleContext
-from eip_arbiter.decision.models import Node
 from eip_arbiter.health import outages, readiness
 from eip_arbiter.health.models import Ec2Findings
 from eip_arbiter.health.outages import Outage
 from eip_arbiter.health.serving import (
-    Observation,
+    ServiceObservation,
     find_node_with_ip,
     is_disabled,
     is_resource_deleted,
@@ -46,10 +47,10 @@ class AddressHealth:
         return readiness.check_readiness(self.context, self.findings)
 
     @cached_property
-    def observation(self) -> Observation:
+    def observation(self) -> ServiceObservation:
         """Return the state of the service on the node that has the IP."""
         node = find_node_with_ip(self.context)
-        return observe_service(self.context, node) if node else Observation()
+        return observe_service(self.context, node) if node else ServiceObservation()
 
     @cached_property
     def interruption(self) -> Outage | None:
@@ -61,7 +62,9 @@ class AddressHealth:
         """Return "yes", "no" or "unknown", as `health.serving` defines them."""
         if self.interruption:
             return "no" if self.interruption.is_confirmed else "unknown"
-        return {RUNNING: "yes", DISABLED: "no"}.get(self.observation.state, "unknown")
+        return {ServiceState.RUNNING: "yes", ServiceState.DISABLED: "no"}.get(
+            self.observation.state, "unknown"
+        )
 
     @property
     def unknown_reason(self) -> str:
@@ -71,11 +74,11 @@ class AddressHealth:
         if node is None:
             return f"{context.address.ip} is on no member of the cluster"
         name = observed.resource or context.address.resource
-        if observed.state == RESTARTED:
+        if observed.state == ServiceState.RESTARTED:
             return f"{name} was restarted on {node.name}, and no monitor has checked it yet"
-        if observed.state == NEW:
+        if observed.state == ServiceState.NEW:
             return f"{name} was added to the service, and is not running on {node.name} yet"
-        if observed.state == UNMANAGED:
+        if observed.state == ServiceState.UNMANAGED:
             return f"{name} is unmanaged in Pacemaker"
         reason = readiness.offline_reason(context, node) or f"does not report the state of {name}"
         return f"{node.name} {reason}"
@@ -101,7 +104,7 @@ class AddressHealth:
     @property
     def _is_in_switchover(self) -> bool:
         """Return True if a failover request under `SWITCHOVER_MS` old caused the interruption."""
-        request, interruption = self.context.request_address.request, self.interruption
+        request, interruption = self.context.request_address.decision.request, self.interruption
         if not (request and interruption) or request.is_failback or self.had_outage:
             return False
         is_earlier = 0 < interruption.since_ms < request.issued_at_ms
@@ -110,7 +113,7 @@ class AddressHealth:
     @cached_property
     def disabled_resource(self) -> str | None:
         """Return the name of a resource of the service that an operator has stopped, or None."""
-        if self.observation.state == DISABLED and not self.interruption:
+        if self.observation.state == ServiceState.DISABLED and not self.interruption:
             return self.observation.resource or "a resource of the service"
         return self.context.address.resource if self.is_stopped_on_purpose else None
 
@@ -142,17 +145,19 @@ class AddressHealth:
         if node.report is None or readiness.unreachable_reason(context, node):
             return "not reporting"
         observed = observe_service(context, node)
-        if observed.state == RUNNING:
+        if observed.state == ServiceState.RUNNING:
             return "active" if node is find_node_with_ip(context) else "running without IP"
         if failed := readiness.get_current_failure(context, node):
             return sanitize(f"failed: {failed}")
         if self.is_stopped_on_purpose:
-            observed = Observation(DISABLED, self.disabled_resource or "")
-        is_deliberate = observed.state in (DISABLED, UNMANAGED)
-        if is_deliberate or reported.state in ("started", "starting", "failed"):
+            observed = ServiceObservation(ServiceState.DISABLED, self.disabled_resource or "")
+        is_deliberate = observed.state in (ServiceState.DISABLED, ServiceState.UNMANAGED)
+        if is_deliberate or reported.state in (*CLAIMING_STATES, ResourceState.FAILED):
             return f"{observed.state}: {observed.resource or context.address.resource}"
         if readiness.not_ready_reason(context, node, self.findings):
-            return "standby mode" if node.report.pacemaker_state == "standby" else "not ready"
+            return (
+                "standby mode" if node.report.pacemaker_state == NodeState.STANDBY else "not ready"
+            )
         return "not serving" if node is context.holder else "standby"
 
     @property
@@ -161,6 +166,6 @@ class AddressHealth:
         if self.outage or self.interruption:
             return "no"
         # `could_run` is unreliable while an operator's failover request is moving the service.
-        if self.context.request_address.request:
+        if self.context.request_address.decision.request:
             return "unknown"
         return self.readiness.verdict

@@ -11,12 +11,15 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from eip_contract.service import RUNNING
+from eip_contract.history import HistoryEntry
+from eip_contract.report import NodeState
+from eip_contract.service import ServiceState
+from eip_contract.state import ClusterState, Node
 
 from eip_arbiter.decision.context import RuleContext
-from eip_arbiter.decision.models import HOUR_MS, ClusterState, HistoryEntry, Node, Policy
+from eip_arbiter.decision.policy import HOUR_MS, Policy
 from eip_arbiter.health.addresses import AddressHealth
-from eip_arbiter.health.fallback import FallbackStatus, check_fallback
+from eip_arbiter.health.fallback_status import FallbackStatus, check_fallback
 from eip_arbiter.health.models import DOWN, SEVERITIES, WARNING, CheckResult, Problem
 from eip_arbiter.health.problems import Evidence, find_problems
 from eip_arbiter.health.readiness import keep_confirmed_members
@@ -65,9 +68,16 @@ class ClusterHealth:
         names_by_state = dict[str, dict[str, None]]()
         for health in self.addresses:
             observed = observe_service(health.context, node)
-            names = health.service_resources if observed.state == RUNNING else (observed.resource,)
+            names = (
+                health.service_resources
+                if observed.state == ServiceState.RUNNING
+                else (observed.resource,)
+            )
             # The whole service is stopped on a standby node, so no resource needs to be named.
-            if (observed.state, observed.resource) != ("stopped", health.context.address.resource):
+            if (observed.state, observed.resource) != (
+                ServiceState.STOPPED,
+                health.context.address.resource,
+            ):
                 known = dict.fromkeys(filter(None, names))
                 names_by_state.setdefault(observed.state, {}).update(known)
         parts = (
@@ -298,6 +308,9 @@ def _is_retired(health: AddressHealth) -> bool:
     reports = [node.report for node in context.state.verified_nodes.values() if node.report]
     return health.findings.is_untagged and not any(
         context.now_ms - report.sent_at_ms < HOUR_MS
-        and (report.pacemaker_state != "online" or context.address.resource in report.resources)
+        and (
+            report.pacemaker_state != NodeState.ONLINE
+            or context.address.resource in report.resources
+        )
         for report in reports
     )

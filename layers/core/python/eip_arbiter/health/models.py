@@ -3,9 +3,6 @@
 `health.problems` builds a list of `Problem` records, which alerts, the API and the dashboard
 present. The other records hold the results of the *reconciler*, a Lambda function that checks every
 cluster once a minute. The results are only reported to operators. No decision depends on them.
-
-The *holder* of a floating IP is the node that the arbiter has assigned the IP to. Times whose names
-end in `at_ms`, `since_ms` or `until_ms` are in milliseconds since the epoch.
 """
 
 from __future__ import annotations
@@ -14,7 +11,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Protocol
 
-from eip_arbiter.decision.models import Node
+from eip_contract.state import Node
+
 from eip_arbiter.ports import FloatingIps, TagScan
 
 CRITICAL, WARNING, INFO = SEVERITIES = ("critical", "warning", "info")

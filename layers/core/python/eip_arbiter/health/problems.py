@@ -14,14 +14,17 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from eip_contract.service import UNMANAGED
+from eip_contract.address import FailoverRequest
+from eip_contract.report import RequestState
+from eip_contract.service import ServiceState
+from eip_contract.state import ClusterState, Node
 
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
-from eip_arbiter.decision.models import HOUR_MS, ClusterState, FailoverRequest, Node
+from eip_arbiter.decision.policy import HOUR_MS
 from eip_arbiter.health import readiness
 from eip_arbiter.health.addresses import AddressHealth
-from eip_arbiter.health.fallback import list_fallback_faults
+from eip_arbiter.health.fallback_status import list_fallback_faults
 from eip_arbiter.health.models import CRITICAL, DOWN, INFO, WARNING, CheckResult, Problem
 from eip_arbiter.health.serving import find_ungranted_node, is_resource_deleted
 from eip_arbiter.ports import TAG_CLUSTER, UNAUTHORIZED
@@ -143,7 +146,7 @@ def _find_partitions(evidence: Evidence) -> Iterator[Fact]:
 def _find_refused_moves(evidence: Evidence) -> Iterator[Fact]:
     """Yield the failed dry runs, and the failbacks that follow a move that EC2 has denied."""
     for health in evidence.addresses:
-        context, request = health.context, health.context.address.request
+        context, request = health.context, health.context.decision.request
         for node in readiness.list_standby_nodes(context):
             # If the node is not ready for another reason, another problem reports that reason.
             code = health.findings.dry_run_errors.get(node.instance_id)
@@ -166,7 +169,7 @@ def _find_unknown_services(evidence: Evidence) -> Iterator[Fact]:
         is_explained = (
             health.interruption
             or health.out_of_use_reason
-            or health.observation.state == UNMANAGED
+            or health.observation.state == ServiceState.UNMANAGED
             or readiness.is_resource_unknown(health.context)
         )
         if health.serving == "unknown" and not is_explained:
@@ -178,7 +181,7 @@ def _find_failover_obstacles(evidence: Evidence) -> Iterator[Fact]:
     for health in evidence.addresses:
         context, result = health.context, health.readiness
         is_planned = (
-            context.request_address.request
+            context.request_address.decision.request
             or health.is_stopped_on_purpose
             or (context.holder is None and not readiness.is_set_up(context))
         )
@@ -254,10 +257,10 @@ def _describe_unverified_instance(state: ClusterState, node: Node) -> str:
 def _find_planned_work(evidence: Evidence) -> Iterator[Fact]:
     """Yield the disabled and unmanaged resources, and the operators' failover requests."""
     for health in evidence.addresses:
-        context, request = health.context, health.context.address.request
+        context, request = health.context, health.context.decision.request
         if health.disabled_resource:
             yield Fact(f"{health.disabled_resource} is disabled in Pacemaker")
-        elif health.observation.state == UNMANAGED:
+        elif health.observation.state == ServiceState.UNMANAGED:
             yield Fact(health.unknown_reason)
         if request and not request.is_failback:
             target = context.node_name(request.target)
@@ -403,7 +406,7 @@ def describe_progress(context: RuleContext, request: FailoverRequest) -> str:
     if progress is None:
         return f"{target_name} has not seen the request yet"
     # In the "seen" state, the target knows of the request but has not started the move yet.
-    if progress.state == "seen":
+    if progress.state == RequestState.SEEN:
         return f"{target_name} is waiting until Pacemaker is ready to move {resource}"
     nodes = context.state.verified_nodes.values()
     resource_states = sorted((node.name, context.resource_state(node)) for node in nodes)

@@ -3,16 +3,6 @@
 `check_readiness` is the entry point. The functions take a `RuleContext`, which holds the cluster
 state, the IP and the current time. Some also take the `Ec2Findings` from the last check of EC2.
 
-Terms:
-
-- The *holder* is the node that the arbiter has assigned the IP to. During a move, it is the move's
-  target. Every other node is a *standby node*.
-- The *resource* is the Pacemaker resource that the IP follows.
-- A node *claims* the IP by reporting that Pacemaker is starting or running the resource there.
-- A node *suspects* a peer after it loses contact with that peer in Corosync.
-- A *failover request* is an operator's request to move the service to a specific node.
-- A *dry run* asks EC2 whether a move of the IP to a node would be allowed, without moving the IP.
-
 Each node reports `could_run`, which is whether Pacemaker would run the service there if it were
 banned from all other nodes. That does not cover quorum and fencing after a failure of the holder,
 and it does not show which node Pacemaker would choose.
@@ -26,21 +16,25 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 
-from eip_contract.fencing import FAILED, PENDING, REQUIRED
-from eip_contract.report import ResourceState
-from eip_contract.state import OverlayIp
+from eip_contract.address import Address, OverlayIp
+from eip_contract.report import (
+    JOINED_STATES,
+    FencingState,
+    NodeState,
+    ResourceReport,
+    ResourceState,
+)
+from eip_contract.state import ClusterState, LastReport, Node
 
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
-from eip_arbiter.decision.models import Address, ClusterState, LastReport, Node
-from eip_arbiter.decision.witness import JOINED_STATES
 from eip_arbiter.health.models import Ec2Findings
 from eip_arbiter.text import join_names, sanitize
 
 _FENCING_MESSAGES = {
-    FAILED: "Pacemaker failed to fence {node}",
-    PENDING: "Pacemaker is fencing {node}",
-    REQUIRED: "Pacemaker must fence {node} before it recovers resources",
+    FencingState.FAILED: "Pacemaker failed to fence {node}",
+    FencingState.PENDING: "Pacemaker is fencing {node}",
+    FencingState.REQUIRED: "Pacemaker must fence {node} before it recovers resources",
 }
 
 
@@ -106,14 +100,14 @@ def describe_fencing(
     return sorted(messages)
 
 
-def get_reported_resource(context: RuleContext, node: Node) -> ResourceState:
+def get_reported_resource(context: RuleContext, node: Node) -> ResourceReport:
     """Return the status of the IP's resource from the node's last report.
 
     If the node has not reported on the resource, the result has the state "unknown" and a duration
     of 0.
     """
     resources = node.report.resources if node.report else {}
-    return resources.get(context.address.resource, ResourceState("unknown", 0))
+    return resources.get(context.address.resource, ResourceReport(ResourceState.UNKNOWN, 0))
 
 
 def not_ready_reason(
@@ -190,7 +184,7 @@ def get_current_failure(context: RuleContext, node: Node) -> str:
     The record alone is therefore no fault.
     """
     reported = get_reported_resource(context, node)
-    is_current = reported.could_run is False or reported.state == "failed"
+    is_current = reported.could_run is False or reported.state == ResourceState.FAILED
     return reported.failed_resource if is_current else ""
 
 
@@ -199,14 +193,16 @@ def is_split_from_holder(context: RuleContext, node: Node) -> bool:
 
     Such a node is still reporting, and runs or might start the service without the holder.
     """
-    report, holder_name = node.report, context.node_name(context.address.holder)
+    report, holder_name = node.report, context.node_name(context.decision.holder)
     if report is None or unreachable_reason(context, node):
         return False
-    has_lost_holder = holder_name not in report.members and report.pacemaker_state == "online"
+    has_lost_holder = (
+        holder_name not in report.members and report.pacemaker_state == NodeState.ONLINE
+    )
     # The node is in a split-brain if the arbiter has already recorded its claim as one. A node that
     # has lost contact with the holder also counts, unless the node has lost quorum too, because
     # Pacemaker does not start the service without quorum.
-    return node.instance_id == context.address.split_brain_claimant or (
+    return node.instance_id == context.decision.split_brain_claimant or (
         has_lost_holder and not partitioned_reason(context, node)
     )
 
@@ -224,7 +220,7 @@ def is_resource_unknown(context: RuleContext) -> bool:
     """Return True if the followed resource has never existed. A grant proves that it did."""
     nodes = filter(context.is_fresh, context.state.verified_nodes.values())
     is_missing = any(get_reported_resource(context, node).is_missing for node in nodes)
-    return is_missing and not (context.address.rule or context.holder)
+    return is_missing and not (context.decision.rule or context.holder)
 
 
 def is_set_up(context: RuleContext) -> bool:
@@ -309,13 +305,13 @@ def describe_untagged_address(address: Address) -> str:
 
 def _describe_unfinished_move(context: RuleContext) -> str | None:
     """Return why a move of the IP is waiting or overdue, or None if there is no such move."""
-    address, target = context.address, context.node_name(context.address.holder)
+    address, target = context.address, context.node_name(context.decision.holder)
     if node := context.move_blocked_by:
         return (
             f"The move to {target} is waiting, because {target} is not running {address.resource} "
             f"and {node.name} may be running it"
         )
-    elapsed_ms = context.now_ms - address.changed_at_ms
+    elapsed_ms = context.now_ms - address.decision.changed_at_ms
     is_overdue = context.is_moving and elapsed_ms >= context.policy.move_timeout_ms
     return f"EC2 has not confirmed the move to {target}" if is_overdue else None
 
@@ -323,6 +319,6 @@ def _describe_unfinished_move(context: RuleContext) -> str | None:
 def _describe_pacemaker_obstacle(context: RuleContext) -> str | None:
     """Return why Pacemaker would not recover the service on any node, or None."""
     holder = context.holder
-    if holder and holder.report and holder.report.pacemaker_state == "maintenance":
+    if holder and holder.report and holder.report.pacemaker_state == NodeState.MAINTENANCE:
         return f"{holder.name} is in maintenance mode"
-    return next(iter(describe_fencing(context, [FAILED])), None)
+    return next(iter(describe_fencing(context, [FencingState.FAILED])), None)

@@ -9,21 +9,17 @@ The status, the alerts, the dashboard and the metrics share one definition, with
 - *Unknown*: there is no evidence either way, or a resource was restarted after a failure and no
   monitor has had time to check it, or a resource was added and has not run yet. That is never
   "ok", and never ends an outage.
-
-`health.readiness` defines the other terms.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
-from eip_contract.report import ResourceState
-from eip_contract.service import INTERRUPTED_STATES, NEW, UNKNOWN, UNMANAGED
+from eip_contract.report import JOINED_STATES, NOT_RUNNING_STATES, ResourceReport, ResourceState
+from eip_contract.service import INTERRUPTED_STATES, ServiceState
+from eip_contract.state import LastReport, Node
 
-from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
-from eip_arbiter.decision.models import LastReport, Node
-from eip_arbiter.decision.witness import JOINED_STATES
 from eip_arbiter.health.readiness import (
     get_reported_resource,
     list_reachable_reports,
@@ -37,25 +33,23 @@ DESCRIBE_LAG_MS = 60_000
 
 
 @dataclass(frozen=True, slots=True)
-class Observation:
+class ServiceObservation:
     """The state of a service on one node, according to the best current report.
 
     Attributes:
-        state: One of `eip_contract.service.SERVICE_STATES`.
+        state: The state of the service, or of `resource`.
         resource: The valid name of the resource that is in that state, or "".
         since_ms: When the service was interrupted, or 0 if that is unknown or does not apply.
     """
 
-    state: str = UNKNOWN
+    state: ServiceState = ServiceState.UNKNOWN
     resource: str = ""
     since_ms: int = 0
 
 
 def find_node_with_ip(context: RuleContext) -> Node | None:
     """Return the node on which the service must run for clients to reach it, if there is any."""
-    nodes = context.state.verified_nodes.values()
-    associated = (node for node in nodes if node.interface_id == context.address.interface_id)
-    return find_ungranted_node(context) or context.location or next(associated, None)
+    return find_ungranted_node(context) or context.displayed_node or context.node_with_ip
 
 
 def find_ungranted_node(context: RuleContext) -> Node | None:
@@ -78,27 +72,31 @@ def _has_ip_without_grant(context: RuleContext, node: Node) -> bool:
         return is_member and not (context.holder and context.is_claiming(context.holder))
     # Shortly after a move, the previous holder's instance metadata might still show the IP. A
     # report from that period is therefore no evidence of a manual move.
-    is_current = report.sent_at_ms - address.changed_at_ms >= DESCRIBE_LAG_MS
+    is_current = report.sent_at_ms - address.decision.changed_at_ms >= DESCRIBE_LAG_MS
     is_in_metadata = is_current and address.ip in (report.public_ips or ())
     has_ip = is_in_metadata or address.resource in report.externally_managed
-    is_running = context.resource_state(node) == "started"
+    is_running = context.resource_state(node) == ResourceState.STARTED
     return has_ip and is_running and not unreachable_reason(context, node)
 
 
-def observe_service(context: RuleContext, node: Node) -> Observation:
+def observe_service(context: RuleContext, node: Node) -> ServiceObservation:
     """Return the state of the IP's service on a node, from its own report or else from a peer's."""
     report, name = node.report, context.address.resource
     if context.is_placed_by_operator and context.has_ip(node) and not context.is_claiming(node):
-        return Observation(UNMANAGED, name)  # Pacemaker does not know of a manual start.
-    own, unknown_since_ms = Observation(), report.sent_at_ms if report else 0
+        return ServiceObservation(
+            ServiceState.UNMANAGED, name
+        )  # Pacemaker does not know of a manual start.
+    own, unknown_since_ms = ServiceObservation(), report.sent_at_ms if report else 0
     if report and not unreachable_reason(context, node):
         reported = get_reported_resource(context, node)
         own = _read_own_report(report, reported, name)
         # The IP can move to a node on a peer's evidence, just after that node's agent has died.
-        predates_move = node is context.holder and report.sent_at_ms < context.address.changed_at_ms
-        if own.state == UNKNOWN:
+        predates_move = (
+            node is context.holder and report.sent_at_ms < context.decision.changed_at_ms
+        )
+        if own.state == ServiceState.UNKNOWN:
             unknown_since_ms -= reported.for_ms
-        elif not (predates_move and reported.state in liveness.NOT_RUNNING_STATES):
+        elif not (predates_move and reported.state in NOT_RUNNING_STATES):
             return own
     # A peer's older report might predate the event that made the node's own state unknown.
     peers = [
@@ -108,36 +106,38 @@ def observe_service(context: RuleContext, node: Node) -> Observation:
         if node.name in peer.members and node.name not in peer.suspects
     ]
     peers.sort(key=lambda peer: peer.sent_at_ms, reverse=True)
-    views = (_read_service_status(peer, node.name, name) for peer in peers)
-    return next((view for view in views if view.state != UNKNOWN), own)
+    views = (_read_service_report(peer, node.name, name) for peer in peers)
+    return next((view for view in views if view.state != ServiceState.UNKNOWN), own)
 
 
-def _read_own_report(report: LastReport, reported: ResourceState, name: str) -> Observation:
+def _read_own_report(report: LastReport, reported: ResourceReport, name: str) -> ServiceObservation:
     """Return the state of the service of the resource `name` on the node that sent the report."""
-    if reported.state == "unknown" or reported.is_missing:
-        return Observation()
-    observed = _read_service_status(report, report.node_name, name)
+    if reported.state == ResourceState.UNKNOWN or reported.is_missing:
+        return ServiceObservation()
+    observed = _read_service_report(report, report.node_name, name)
     # A followed group counts as failed even if only a new resource in it has failed.
-    if reported.state == "started" or observed.state == NEW:
+    if reported.state == ResourceState.STARTED or observed.state == ServiceState.NEW:
         return observed
     since_ms = observed.since_ms or report.sent_at_ms - reported.for_ms
     # The service's state is more specific. For example, it shows a promotion that is in progress.
     if observed.state in INTERRUPTED_STATES:
-        return Observation(observed.state, observed.resource, since_ms)
-    return Observation(reported.state, name, since_ms)
+        return ServiceObservation(observed.state, observed.resource, since_ms)
+    return ServiceObservation(ServiceState(reported.state), name, since_ms)
 
 
-def _read_service_status(report: LastReport, node_name: str, name: str) -> Observation:
+def _read_service_report(report: LastReport, node_name: str, name: str) -> ServiceObservation:
     """Return what a report shows of the service of the resource `name` on one of its members."""
     reported = report.resources.get(name)
     if not (reported and (service := reported.service) and report.pacemaker_state in JOINED_STATES):
-        return Observation()
+        return ServiceObservation()
     instance, for_ms = service.get_instance(node_name, name), service.interrupted_for_ms
     # If the service has moved to the reporting node but the IP has not, Pacemaker shows no
     # interruption. The clients' outage is then as old as the resource's state on that node.
     if not for_ms and node_name != report.node_name:
         for_ms = reported.for_ms
-    return Observation(instance.state, instance.resource, for_ms and report.sent_at_ms - for_ms)
+    return ServiceObservation(
+        instance.state, instance.resource, for_ms and report.sent_at_ms - for_ms
+    )
 
 
 def list_service_resources(context: RuleContext) -> tuple[str, ...]:
@@ -175,4 +175,6 @@ def is_resource_deleted(context: RuleContext) -> bool:
     reported = (
         report.resources.get(context.address.resource) for report in list_witness_reports(context)
     )
-    return {each.is_missing for each in reported if each and each.state != "unknown"} == {True}
+    return {
+        each.is_missing for each in reported if each and each.state != ResourceState.UNKNOWN
+    } == {True}

@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
-from eip_contract.state import ElasticIp
+from eip_contract.address import ElasticIp
+from eip_contract.state import ClusterState, Node
 
-from eip_arbiter.decision.models import ClusterState, Node
 from eip_arbiter.health.models import CheckResult
 from eip_arbiter.ports import (
     TAG_INSTANCE_ARN,

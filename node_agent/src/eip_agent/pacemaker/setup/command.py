@@ -17,7 +17,7 @@ from typing import NamedTuple, TypeVar
 from eip_agent import status
 from eip_agent.cluster import ClusterError
 from eip_agent.config import Settings
-from eip_agent.pacemaker import commands, manager
+from eip_agent.pacemaker import manager, runner
 from eip_agent.pacemaker.setup import NotReadyError, OtherNodeError, SetupError
 from eip_agent.pacemaker.setup.edits import Command
 from eip_agent.pacemaker.setup.plan import (
@@ -120,7 +120,7 @@ def _is_agent_enabled() -> bool:
     """Return True if the agent is running, or would start at the next boot."""
     for query in ("is-enabled", "is-active"):
         with contextlib.suppress(ClusterError):
-            commands.run("systemctl", query, "eip-agent")
+            runner.run("systemctl", query, "eip-agent")
             return True
     return False
 
@@ -130,7 +130,7 @@ def _check_new_agents(plan: Plan) -> None:
     for name, patch in plan.probes.items():
         with tempfile.TemporaryDirectory() as folder:
             path = os.path.join(folder, "cib.xml")
-            ET.ElementTree(commands.query_cib()).write(path)
+            ET.ElementTree(runner.query_cib()).write(path)
             _run(patch, CIB_file=path)
             try:
                 _run(("crm_resource", "--force-check", "--resource", name), CIB_file=path)
@@ -167,7 +167,7 @@ def _apply(plan: Plan) -> None:
 
 
 def _run(command: Command, **environment: str) -> None:
-    commands.run(*command, timeout_seconds=_COMMAND_TIMEOUT_SECONDS, environment=environment)
+    runner.run(*command, timeout_seconds=_COMMAND_TIMEOUT_SECONDS, environment=environment)
 
 
 def _retry(function: Callable[[], _T]) -> _T:

@@ -10,6 +10,8 @@ import xml.etree.ElementTree as ET
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from eip_contract.service import ServiceState
+
 from eip_agent.cluster import Cluster
 from eip_agent.pacemaker.cib import Configuration, get_property
 from eip_agent.pacemaker.constraints import MOVE_PREFIX, PREFERENCE_PREFIX
@@ -207,7 +209,7 @@ def _plan_swap(
 def _find_node(view: ClusterView, node_name: str, name: str) -> str:
     """Return the node that runs a primitive, or "" if it is stopped."""
     states = view.build_cluster(node_name, [name]).services[name].resource_states
-    if list(states.values()) not in ([], ["started"]):
+    if list(states.values()) not in ([], [ServiceState.RUNNING]):
         details = ", ".join(f"{state} on {node}" for node, state in states.items())
         raise NotReadyError(f"{name} is {details}. Run: crm_mon -1r")
     return next(iter(states), "")

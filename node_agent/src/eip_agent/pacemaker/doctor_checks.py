@@ -11,20 +11,20 @@ import tempfile
 import xml.etree.ElementTree as ET
 from collections.abc import Iterator, Mapping
 
-from eip_contract import fencing
+from eip_contract.report import FencingState
 
 from eip_agent.cluster import Cluster, ClusterError
 from eip_agent.config import Settings
 from eip_agent.finding import Finding, Level
-from eip_agent.pacemaker import commands, manager, scheduler
+from eip_agent.pacemaker import manager, runner, scheduler
 from eip_agent.pacemaker.cib import get_property
 from eip_agent.pacemaker.services import ClusterView
 from eip_agent.pacemaker.setup import SetupError, edits, plan
 
 _FENCING_PHRASES = {
-    fencing.FAILED: "has failed to fence",
-    fencing.PENDING: "is fencing",
-    fencing.REQUIRED: "has yet to fence",
+    FencingState.FAILED: "has failed to fence",
+    FencingState.PENDING: "is fencing",
+    FencingState.REQUIRED: "has yet to fence",
 }
 _ADDRESS_AGENTS = ("IPaddr", "IPaddr2", "IPv6addr")
 
@@ -34,7 +34,7 @@ def run_checks(
 ) -> Iterator[Finding]:
     """Read the cluster, and yield the findings. `doctor.ClusterChecks` describes the arguments."""
     try:
-        cib, crm_mon = commands.query_cib(), commands.query_status()
+        cib, crm_mon = runner.query_cib(), runner.query_status()
         view = ClusterView(cib, crm_mon)
         cluster = view.build_cluster(manager.read_node_name(), settings.resources)
     except ClusterError as error:
@@ -66,7 +66,7 @@ def run_checks(
 def _read_votes() -> tuple[int, int] | None:
     """Return the votes that this partition has and the votes that it needs, or None if unknown."""
     try:
-        output = commands.run("corosync-quorumtool", "-s", successes=(0, 2))  # 2 means no quorum.
+        output = runner.run("corosync-quorumtool", "-s", successes=(0, 2))  # 2 means no quorum.
     except ClusterError:
         return None
     match = re.search(r"^Total votes: +([0-9]+)\s+Quorum: +([0-9]+)", output, re.MULTILINE)
@@ -127,7 +127,7 @@ def check_fencing(cib: ET.Element, cluster: Cluster) -> Iterator[Finding]:
     for node in sorted(cluster.unclean):
         state = cluster.fencing[node]
         message = f"Pacemaker {_FENCING_PHRASES[state]} {node}, and recovers nothing until then"
-        level = Level.FAILURE if state == fencing.FAILED else Level.WARNING
+        level = Level.FAILURE if state == FencingState.FAILED else Level.WARNING
         yield Finding(level, check, message, f"Run: stonith_admin --history {node} --verbose")
     timeouts = (get_property(cib, f"{each}-watchdog-timeout") for each in ("stonith", "fencing"))
     has_watchdog = any(re.search("[1-9]", timeout) for timeout in timeouts)

@@ -6,11 +6,15 @@ target then outranks the other nodes. If the request fails, the IP still follows
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
+
+from eip_contract.address import Address, FailoverRequest, Phase
+from eip_contract.history import RequestOutcome
+from eip_contract.report import NodeState, RequestState, ResourceState
+from eip_contract.state import Node
 
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.liveness import ASSOCIATION_DELAY_MS
-from eip_arbiter.decision.models import Address, FailoverRequest, Node, Phase, RequestOutcome
 from eip_arbiter.text import quote_untrusted
 
 REQUEST_READ_TIMEOUT_MS = 20_000
@@ -51,7 +55,8 @@ def target_refusal_reason(context: RuleContext, target: Node, *, force: bool) ->
             ):
                 return f"does not have quorum, but {peer.name} does"
     if force:
-        return context.unavailable_reason(target, ("online", "standby"), allow_unhealthy=True)
+        states = (NodeState.ONLINE, NodeState.STANDBY)
+        return context.unavailable_reason(target, states, allow_unhealthy=True)
     return context.unavailable_reason(target) or context.unsuitable_reason(target)
 
 
@@ -59,9 +64,9 @@ def is_group_served_by(context: RuleContext, target: Node) -> bool:
     """Return True if the whole resource group runs on `target` and EC2 has moved its IPs there."""
     return all(
         ip_context.holder is target
-        and ip_context.address.phase is Phase.SETTLED
+        and ip_context.decision.phase is Phase.SETTLED
         and ip_context.is_claiming(target)
-        and ip_context.resource_state(target) == "started"
+        and ip_context.resource_state(target) == ResourceState.STARTED
         for ip_context in map(context.for_address, context.group)
     )
 
@@ -75,10 +80,12 @@ def find_request_end(context: RuleContext, request: FailoverRequest) -> RequestE
     # The arbiter sees only the resources that have a floating IP. Only the target's agent knows
     # whether the rest of the service runs there, and whether an earlier move is taking it away.
     progress = target.report.request if target.report else None
-    is_done = progress is not None and (progress.id, progress.state) == (request.id, "done")
+    is_done = (
+        progress is not None and progress.id == request.id and progress.state == RequestState.DONE
+    )
     # Require a report from after the IP's last change. An older report might describe a service
     # that has been stopped since.
-    is_new_report = target.report and target.report.sent_at_ms > context.address.changed_at_ms
+    is_new_report = target.report and target.report.sent_at_ms > context.decision.changed_at_ms
     if is_done and is_new_report and is_group_served_by(context, target):
         summary = f"served by {target.name} after {elapsed_s:.1f} s"
         return RequestEnd(RequestOutcome.COMPLETED, summary)
@@ -98,11 +105,13 @@ def build_failback_request(
     Return None if EC2 denied nothing, or if the node that has the IP cannot take over. A failback
     gets no failback of its own, because the service could then move back and forth forever.
     """
-    denied = [ip for ip in context.group if ip.is_denied and ip.holder == request.target]
+    denied = [
+        ip for ip in context.group if ip.decision.is_denied and ip.decision.holder == request.target
+    ]
     if request.is_failback or not denied:
         return None
     for node in context.state.verified_nodes.values():
-        has_ip = node.interface_id == denied[0].interface_id and node.instance_id != request.target
+        has_ip = node.location == denied[0].observed.location and node.instance_id != request.target
         if has_ip and not target_refusal_reason(context, node, force=False):
             return FailoverRequest(
                 id=f"{request.id[:58]}-back",  # An ID has at most 64 characters.
@@ -127,15 +136,19 @@ def _find_failure_reason(
     granted = [
         address
         for address in context.group
-        if address.holder == request.target and address.changed_at_ms >= request.issued_at_ms
+        if address.decision.holder == request.target
+        and address.decision.changed_at_ms >= request.issued_at_ms
     ]
-    if any(address.is_denied for address in granted):
+    if any(address.decision.is_denied for address in granted):
         return "was refused by EC2; `eip-arbiter doctor` shows the cause"
-    if progress and progress.id == request.id and progress.state == "failed":
+    if progress and progress.id == request.id and progress.state == RequestState.FAILED:
         return f"did not take over: its agent reports {quote_untrusted(progress.detail)}"
     # An IP has just moved to the target, which can interrupt the target's own connection to AWS.
     # Missing reports are expected for a while, so skip the remaining checks.
-    if any(context.now_ms - address.changed_at_ms < ASSOCIATION_DELAY_MS for address in granted):
+    if any(
+        context.now_ms - address.decision.changed_at_ms < ASSOCIATION_DELAY_MS
+        for address in granted
+    ):
         return None
     # An agent reports progress as soon as it has read the request. So a report without progress
     # shows that the request was still unread when the report was sent. An agent that has just
@@ -155,8 +168,8 @@ def with_request(address: Address, request: FailoverRequest | None) -> Address:
     fingerprint (a short hash) is stored. If a client sends the ended request again, the arbiter
     then recognizes it and does not run it a second time.
     """
-    previous = address.request
+    previous = address.decision.request
     if previous is None or (request and request.id == previous.id):
-        return replace(address, request=request)
-    ended = (*address.ended_requests, previous.fingerprint)[-MAX_ENDED_REQUESTS:]
-    return replace(address, request=request, ended_requests=ended)
+        return address.with_decision(request=request)
+    ended = (*address.decision.ended_requests, previous.fingerprint)[-MAX_ENDED_REQUESTS:]
+    return address.with_decision(request=request, ended_requests=ended)

@@ -4,14 +4,7 @@ Every action requires the request field `cluster`. The optional fields `by` (the
 and `reason` are recorded in the cluster's history. Times that end in `_ms` are milliseconds since
 the epoch.
 
-Terms:
-    arbiter: The control plane, which decides which node of a cluster gets each floating IP.
-    agent: The daemon on each node that sends status reports to the arbiter.
-    holder: The active node, which is the node that a floating IP is assigned to.
-    failover request: An operator's pending request to move the service and its IP to another node.
-    outbox: The part of a cluster's state that holds new history entries. An entry is saved there in
-        the same write as its change, so it cannot be lost. Flushing copies it to the history.
-        `silence` and `leave` do not use the outbox; they write to the history after the change.
+`silence` and `leave` do not use the outbox. They write to the history after the change.
 """
 
 from __future__ import annotations
@@ -21,6 +14,8 @@ from dataclasses import replace
 from datetime import datetime
 from typing import Any
 
+from eip_contract.history import HistoryFacts
+from eip_contract.state import ClusterState, Membership
 from eip_contract.validation import format_untrusted
 
 from eip_arbiter.api.requests import (
@@ -34,12 +29,7 @@ from eip_arbiter.api.requests import (
 )
 from eip_arbiter.arbitration import history
 from eip_arbiter.decision import liveness, membership
-from eip_arbiter.decision.models import (
-    DAY_MS,
-    ClusterState,
-    HistoryFacts,
-    Membership,
-)
+from eip_arbiter.decision.policy import DAY_MS
 from eip_arbiter.ports import Conflict
 from eip_arbiter.text import format_time, format_timestamp, join_names
 
@@ -124,10 +114,10 @@ def remove_node(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     node = find_node(searched, name)
     for address in state.addresses.values():
         label = address.label
-        if address.holder == node.instance_id:
+        if address.decision.holder == node.instance_id:
             hint = "use `switchover` or `failover` to move it to another node first"
             raise RefusedError(f"{node.name} has {label}: {hint}")
-        if (request := address.request) and request.target == node.instance_id:
+        if (request := address.decision.request) and request.target == node.instance_id:
             raise RefusedError(f"failover request {request.id} is moving {label} to {node.name}")
     node_label = f"{node.name} ({node.instance_id})" if node.report else node.instance_id
     message = f"{node_label} was removed; it gets no floating IP unless it rejoins in Corosync"
@@ -213,7 +203,7 @@ def _check_no_node_reports(state: ClusterState, now_ms: int) -> None:
     Raises:
         RefusedError: A node is still reporting. The message lists the active nodes first.
     """
-    holders = {address.holder for address in state.addresses.values()}
+    holders = {address.decision.holder for address in state.addresses.values()}
     nodes = [node for node in state.nodes.values() if liveness.shutdown_state(node) != "terminated"]
     # Sort the active nodes first (False sorts before True), and then by name.
     nodes.sort(key=lambda node: (node.instance_id not in holders, node.name))

@@ -14,7 +14,7 @@ import boto3
 
 from eip_arbiter.app import App
 from eip_arbiter.arbitration.handler import ArbitrationHandler
-from eip_arbiter.aws.state_item import encode_state_response
+from eip_arbiter.aws.state_updates import encode_state_response
 from eip_arbiter.ports import LambdaContext
 
 app = App(os.environ, boto3.client)

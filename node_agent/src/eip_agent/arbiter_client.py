@@ -8,7 +8,8 @@ from typing import Any, Protocol
 
 from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE, NodeReport
-from eip_contract.state import STATE_SORT_KEY, ClusterStatus, cluster_partition_key, read_status
+from eip_contract.state import ClusterState
+from eip_contract.state_item import STATE_SORT_KEY, cluster_partition_key, parse_state_item
 from eip_contract.validation import PARSE_ERRORS
 
 from eip_agent.aws.client import AwsClock, CredentialProvider, ServiceClient
@@ -23,10 +24,10 @@ class ArbiterClient(Protocol):
     def put_event(self, report: NodeReport) -> None:
         """Send a report via EventBridge."""
 
-    def call_function(self, report: NodeReport) -> ClusterStatus | None:
+    def call_function(self, report: NodeReport) -> ClusterState | None:
         """Send a report via the function URL, and return the state in the response, if any."""
 
-    def get_status(self) -> ClusterStatus:
+    def read_state(self) -> ClusterState:
         """Read the cluster's state. It is an error if the arbiter does not know the cluster."""
 
     def close_ipv4_connections(self) -> None:
@@ -58,25 +59,25 @@ class AwsArbiterClient:
         if response.get("FailedEntryCount"):  # The HTTP status is 200 even then.
             raise AwsError("refused", f"EventBridge rejected the report: {response.get('Entries')}")
 
-    def call_function(self, report: NodeReport) -> ClusterStatus | None:
+    def call_function(self, report: NodeReport) -> ClusterState | None:
         """Send a report via the function URL, and return the state in the response, if any."""
         try:
-            return _parse_status(self._function.call("", report.to_detail()))
+            return _parse_state(report.cluster_id, self._function.call("", report.to_detail()))
         except AwsError as error:
             if error.code in ("duplicate", "stale"):  # EventBridge was faster.
                 return None
             raise
 
-    def get_status(self) -> ClusterStatus:
+    def read_state(self) -> ClusterState:
         """Read the cluster's state. It is an error if the arbiter does not know the cluster."""
         cluster_id = self._settings.cluster_id
         key = {"pk": {"S": cluster_partition_key(cluster_id)}, "sk": {"S": STATE_SORT_KEY}}
         request = {"TableName": self._settings.table, "Key": key}
-        status = _parse_status(self._table.call("DynamoDB_20120810.GetItem", request))
-        if status is None:
+        state = _parse_state(cluster_id, self._table.call("DynamoDB_20120810.GetItem", request))
+        if state is None:
             message = f"the arbiter knows no instance with the tag eip-arbiter:cluster={cluster_id}"
             raise AwsError("refused", message)
-        return status
+        return state
 
     def close_ipv4_connections(self) -> None:
         """Close the connections that a change of the public IP breaks. Any thread may call this."""
@@ -84,9 +85,9 @@ class AwsArbiterClient:
             client.close_ipv4_connections()
 
 
-def _parse_status(response: Mapping[str, Any]) -> ClusterStatus | None:
+def _parse_state(cluster_id: str, response: Mapping[str, Any]) -> ClusterState | None:
     try:
-        return read_status(response["Item"]) if "Item" in response else None
+        return parse_state_item(cluster_id, response["Item"]) if "Item" in response else None
     except PARSE_ERRORS as error:
         message = f"the state item cannot be read ({type(error).__name__}: {error})"
         raise AwsError("http", message) from error

@@ -9,8 +9,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from eip_contract.state import Node
+
 from eip_arbiter.decision.context import RuleContext
-from eip_arbiter.decision.models import Node
 from eip_arbiter.health.readiness import unreachable_reason
 from eip_arbiter.text import format_time, quote_untrusted
 
@@ -59,7 +60,7 @@ def check_fallback(contexts: Sequence[RuleContext]) -> FallbackStatus:
     moves = [
         FallbackStatus(state, context.state.nodes[instance_id], at_ms)
         for context in contexts
-        for instance_id, at_ms in context.address.fallback_moves.items()
+        for instance_id, at_ms in context.decision.fallback_moves.items()
         if at_ms <= context.now_ms and instance_id in context.state.nodes
     ]
     return max(moves, key=lambda status: status.moved_at_ms, default=FallbackStatus(state))

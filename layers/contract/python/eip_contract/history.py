@@ -1,0 +1,101 @@
+"""The entries of a cluster's history, which explain its moves, problems and operator actions."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import Enum
+from typing import Annotated, Any, Optional
+
+from eip_contract.records import DROP
+
+
+class RequestOutcome(Enum):
+    """How a failover request ended."""
+
+    COMPLETED = "completed"
+    FAILED = "failed"
+    TIMED_OUT = "timed_out"
+    CANCELED = "canceled"
+    REPLACED = "replaced"
+
+
+class TagChange(Enum):
+    """How a change of EC2 tags affected a floating IP.
+
+    The values are stored in history entries.
+    """
+
+    ADDED = "added"
+    REMOVED = "removed"
+    ROUTE_TABLES_CHANGED = "route_tables_changed"
+    NODE_REMOVED = "node_removed"
+
+
+@dataclass(frozen=True)
+class HistoryFacts:
+    """The structured fields of a history entry. Programs read these and never the message.
+
+    A field that does not apply to the entry is empty.
+
+    Attributes:
+        node: The name of the node that gets or keeps the IP, is a request's target, or is removed.
+        previous_node: The name of the node that had the IP before the grant or the request.
+        claimant: The name of the node that runs the service without the IP in a split-brain.
+        request_id: The failover request that was accepted or applied.
+        ended_request_id: The failover request that ended.
+        request_outcome: How that request ended.
+        by: The operator who requested the action.
+        tag_change: The effect of a change of EC2 tags.
+        reason: Why the IP was granted or the request ended. This text is only displayed.
+        fallback_moved_at_ms: When `node` moved the IP to itself, according to its report.
+    """
+
+    node: str = ""
+    previous_node: str = ""
+    claimant: str = ""
+    request_id: str = ""
+    ended_request_id: str = ""
+    request_outcome: Annotated[Optional[RequestOutcome], DROP] = None
+    by: str = ""
+    tag_change: Annotated[Optional[TagChange], DROP] = None
+    reason: str = ""
+    fallback_moved_at_ms: int = 0
+
+
+NO_FACTS = HistoryFacts()
+
+
+@dataclass(frozen=True)
+class HistoryEntry:
+    """One entry in a cluster's history. It is committed together with the change it describes.
+
+    Attributes:
+        cluster_id: The ID of the cluster.
+        version: The state's version after the commit. It identifies the entry, so two changes never
+            share an entry, and writing an entry again creates no duplicate.
+        resource: The resource that the affected IP follows.
+        term: The term of that IP.
+        at_ms: The time of the change.
+        kind: Either "grant" or "update".
+        message: The description for operators. This text is only displayed.
+        evidence: A summary of each report that was known at the time, by instance ID.
+        rule: The name of a decision's reason, of an operator's action, or of another event.
+        facts: The structured fields.
+    """
+
+    cluster_id: str
+    version: int
+    resource: str
+    term: int
+    at_ms: int
+    kind: str
+    message: str
+    evidence: Mapping[str, Any]
+    rule: str = ""
+    facts: HistoryFacts = NO_FACTS
+
+    @property
+    def position(self) -> str:
+        """Return the entry's unique key in the history. The keys sort in chronological order."""
+        return f"{self.at_ms:013d}#{self.version:010d}#{self.resource}#{self.term}#{self.kind}"
