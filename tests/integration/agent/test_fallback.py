@@ -155,6 +155,10 @@ def standby(
     cluster.aws.functions.async_queue_stalled = False
 
 
+def read_saved_moves(standby: Standby) -> dict[str, int]:
+    return dict(json.loads(standby.state_file.read_text()).get("moves", {}))
+
+
 @pytest.mark.parametrize("service", ["lambda", "dynamodb"])
 def test_node_moves_the_ip_during_an_outage_and_the_arbiter_adopts_the_move(
     standby: Standby, service: str
@@ -175,7 +179,7 @@ def test_node_moves_the_ip_during_an_outage_and_the_arbiter_adopts_the_move(
         time.sleep(max(0.0, lookups_resume_at - time.monotonic()))
     standby.wait_for_status(lambda status: status["resources"]["eip"]["active_node"] == "n2")
     wait_until(standby.read_recorded_move, "the arbiter has recorded the move")
-    wait_until(lambda: not json.loads(standby.state_file.read_text())["moves"], "n2 forgets it")
+    wait_until(lambda: not read_saved_moves(standby), "n2 forgets it")
     assert [move.principal for move in cluster.world.moves("eip", since)] == ["n2"]
 
 
@@ -189,8 +193,8 @@ def test_node_that_reboots_during_an_outage_moves_the_ip_and_remembers_the_move(
         standby.lose_peer()
         node.spawn()
         standby.wait_for_ip()
-        wait_until(lambda: json.loads(standby.state_file.read_text())["moves"], "the move is saved")
-        moved_at_ms = json.loads(standby.state_file.read_text())["moves"]["eip"]
+        wait_until(lambda: read_saved_moves(standby), "the move is saved")
+        moved_at_ms = read_saved_moves(standby)["eip"]
         node.stop(signal.SIGKILL)
         # Only a report of the next daemon can now tell the arbiter about the move.
         functions.async_queue_stalled = True

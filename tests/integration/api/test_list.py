@@ -94,7 +94,7 @@ def test_missing_or_malformed_cluster_is_listed_as_at_risk_with_the_reason(
         "d": ("at_risk", [UNREADABLE.format("d") + "the cluster is not in the table."]),
         "a": ("ok", []),
     }
-    assert by_cluster["c"][1][0].startswith(UNREADABLE.format("c") + "TypeError: ")
+    assert "changed_at_ms: 'yesterday' is not an integer" in by_cluster["c"][1][0]
     assert list(by_cluster) == ["b", "c", "d", "a"]
 
 

@@ -132,7 +132,7 @@ def build_grant(state: ClusterState, resource: str = "eip", **changes: Any) -> A
         changed_at_ms=NOW,
         deadline_ms=NOW + 10_000,
     )
-    return replace(moving, **changes)
+    return moving.with_decision(**changes)
 
 
 def build_history_entry(state: ClusterState, **changes: Any) -> HistoryEntry:

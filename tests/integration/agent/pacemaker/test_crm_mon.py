@@ -125,7 +125,7 @@ def test_only_valid_instance_ids_of_members_are_accepted(value: str, expected: s
         ("true", "pending", "pending"),
         ("true", "success failed pending", "failed"),
         ("true", "failed success pending", "pending"),
-        ("false", "failed", "down"),
+        ("false", "failed", "clean"),
     ],
 )
 def test_fencing_state_follows_the_latest_attempt(
