@@ -214,7 +214,7 @@ def test_status_for_nodes_shows_the_grant_request_split_brain_and_reports(
     write_address(subject.store, stored_state, address)
     status = subject.status(cluster_id)
     assert status is not None
-    assert status.addresses == {"eip": address}
+    assert status.addresses == {**stored_state.addresses, "eip": address}
     reports = {
         i: (node.name, node.report and node.report.number) for i, node in status.nodes.items()
     }
