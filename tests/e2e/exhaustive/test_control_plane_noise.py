@@ -122,7 +122,7 @@ def compute_problems() -> dict[str, Any]:
 def test_problems_and_commands_are_unchanged_by_noise(noise: Noise) -> None:
     commands = {each for found, *_ in get_baseline(compute_problems).values() for each in found}
     assert {"eip-arbiter status web", "eip-arbiter doctor web"} <= commands
-    assert_unchanged(compute_problems, noise, "LastReport", "Problem")
+    assert_unchanged(compute_problems, noise, "LastReport", "Fact", "Problem")
 
 
 def compute_alerts() -> dict[str, Any]:
@@ -146,4 +146,4 @@ def compute_alerts() -> dict[str, Any]:
 def test_alert_transitions_are_unchanged_by_noise(noise: Noise) -> None:
     transitions = {kinds for kinds, _ in get_baseline(compute_alerts).values()}
     assert {(), ("Problem Opened",), ("Problem Resolved",)} <= transitions
-    assert_unchanged(compute_alerts, noise, "Problem")
+    assert_unchanged(compute_alerts, noise, "Fact", "Problem")

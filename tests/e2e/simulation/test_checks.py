@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 from eip_agent.cluster import BeginMove
 from eip_agent.snapshot import SavedState
+from eip_arbiter.facts import Cause, Fact
 from eip_arbiter.health.outages import Outage
 from eip_arbiter.ports import Conflict, Ec2Error
 from eip_contract.state import Membership
@@ -242,7 +243,11 @@ DEFECTS: dict[str, Defect] = {
         {Check.STATUS_SHOWS_OUTAGE, Check.DOWN_ALERT_IN_TIME},
     ),
     "a running service counts as down": (
-        {"eip_arbiter.health.outages._find_service_outage": returning(Outage("planted", 0))},
+        {
+            "eip_arbiter.health.outages._find_service_outage": returning(
+                Outage(Fact(Cause.RESOURCE_FAILED, "planted"), 0)
+            )
+        },
         (Fault("clock_step", seconds=100),),
         {Check.NO_FALSE_DOWN},
     ),

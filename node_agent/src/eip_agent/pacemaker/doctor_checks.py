@@ -112,10 +112,9 @@ def check_setup(
         return
     for change in remaining.changes:
         yield Finding(Level.WARNING, check, f"this step is missing: {change}", remediation)
-    for note in remaining.notes:
-        message = note.removeprefix("Warning: ")
+    for message in (*remaining.notes, *remaining.warnings):
         yield Finding(Level.WARNING, check, message, f"{remediation} --dry-run")
-    if not remaining.changes and not remaining.notes:
+    if not (remaining.changes or remaining.notes or remaining.warnings):
         yield Finding(Level.OK, check, "eip-agent setup has nothing to change")
 
 

@@ -57,13 +57,14 @@ class RefusedError(Exception):
     Attributes:
         code: The kind of refusal, for programs.
         reason: The message without the hint, so that a client can add its own hint.
+        hint: What the operator can do, or "".
     """
 
     def __init__(
         self, reason: str, code: RefusalCode = RefusalCode.OTHER, *, hint: str = ""
     ) -> None:
         super().__init__(f"{reason}; {hint}" if hint else reason)
-        self.code, self.reason = code, reason
+        self.code, self.reason, self.hint = code, reason, hint
 
     def to_json(self) -> dict[str, Any]:
         """Return the API response, which always has the code and the full message.
@@ -72,7 +73,7 @@ class RefusedError(Exception):
         key `reason`.
         """
         response = {"outcome": "refused", "reason_code": self.code.value, "message": str(self)}
-        if self.reason != str(self):
+        if self.hint:
             response["reason"] = self.reason
         return response
 

@@ -56,8 +56,10 @@ def target_refusal_reason(context: RuleContext, target: Node, *, force: bool) ->
                 return f"does not have quorum, but {peer.name} does"
     if force:
         states = (NodeState.ONLINE, NodeState.STANDBY)
-        return context.unavailable_reason(target, states, allow_unhealthy=True)
-    return context.unavailable_reason(target) or context.unsuitable_reason(target)
+        reason = context.unavailable_reason(target, states, allow_unhealthy=True)
+    else:
+        reason = context.unavailable_reason(target) or context.unsuitable_reason(target)
+    return reason.text if reason else None
 
 
 def is_group_served_by(context: RuleContext, target: Node) -> bool:

@@ -10,6 +10,7 @@ from eip_contract.service import ServiceState
 from eip_contract.state import Node
 
 from eip_arbiter.decision.context import RuleContext
+from eip_arbiter.facts import Cause, Fact
 from eip_arbiter.health import outages, readiness
 from eip_arbiter.health.models import Ec2Findings
 from eip_arbiter.health.outages import Outage
@@ -67,21 +68,26 @@ class AddressHealth:
         )
 
     @property
-    def unknown_reason(self) -> str:
+    def unknown_reason(self) -> Fact:
         """Return which evidence is missing. This applies only if `serving` is "unknown"."""
         context, observed = self.context, self.observation
         node = find_node_with_ip(context)
         if node is None:
-            return f"{context.address.ip} is on no member of the cluster"
+            ip = context.address.ip
+            return Fact(Cause.IP_ON_NO_MEMBER, f"{ip} is on no member of the cluster", (ip,))
         name = observed.resource or context.address.resource
         if observed.state == ServiceState.RESTARTED:
-            return f"{name} was restarted on {node.name}, and no monitor has checked it yet"
+            text = f"{name} was restarted on {node.name}, and no monitor has checked it yet"
+            return Fact(Cause.RESOURCE_RESTARTED, text, (name, node.name))
         if observed.state == ServiceState.NEW:
-            return f"{name} was added to the service, and is not running on {node.name} yet"
+            text = f"{name} was added to the service, and is not running on {node.name} yet"
+            return Fact(Cause.RESOURCE_NEW, text, (name, node.name))
         if observed.state == ServiceState.UNMANAGED:
-            return f"{name} is unmanaged in Pacemaker"
-        reason = readiness.offline_reason(context, node) or f"does not report the state of {name}"
-        return f"{node.name} {reason}"
+            return Fact(Cause.RESOURCE_UNMANAGED, f"{name} is unmanaged in Pacemaker", (name,))
+        unknown = Fact(
+            Cause.RESOURCE_STATE_UNKNOWN, f"does not report the state of {name}", (name,)
+        )
+        return (readiness.offline_reason(context, node) or unknown).about(node.name)
 
     @property
     def service_resources(self) -> tuple[str, ...]:

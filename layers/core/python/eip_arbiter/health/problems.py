@@ -1,6 +1,6 @@
 """The table of problems, and the condition of each row.
 
-A condition yields *facts*, such as "nginx failed on n1". A cluster has a problem if the row's
+A condition yields facts, such as "nginx failed on n1". A cluster has a problem if the row's
 condition yields at least one fact. Facts never contain advice: each row has one fixed command,
 which changes nothing if the row is alerted, and the runbook has a section with the row's name.
 
@@ -22,10 +22,12 @@ from eip_contract.state import ClusterState, Node
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.policy import HOUR_MS
+from eip_arbiter.facts import Cause, Fact
 from eip_arbiter.health import readiness
 from eip_arbiter.health.addresses import AddressHealth
 from eip_arbiter.health.fallback_status import list_fallback_faults
 from eip_arbiter.health.models import CRITICAL, DOWN, INFO, WARNING, CheckResult, Problem
+from eip_arbiter.health.outages import describe_resource_state
 from eip_arbiter.health.serving import find_ungranted_node, is_resource_deleted
 from eip_arbiter.ports import TAG_CLUSTER, UNAUTHORIZED
 from eip_arbiter.text import format_deadline, join_names, sanitize
@@ -38,17 +40,17 @@ MAX_FACTS = 8
 """The most facts that a problem shows, which limits the size of an alert."""
 
 
-class Fact(NamedTuple):
-    """An observation that shows or explains a problem.
+class Symptom(NamedTuple):
+    """A fact, and what it shows about a problem.
 
     Attributes:
-        text: A sentence without its period. It starts with a capital letter or with a name.
+        fact: The fact. Its text is a sentence that starts with a capital letter or with a name.
         subject: The followed resource or the instance ID for the row's message to name, or "".
         since_ms: When the fact became true, or 0 if that is unknown.
         is_confirmed: False if the fact only shows that the problem cannot be ruled out.
     """
 
-    text: str
+    fact: Fact
     subject: str = ""
     since_ms: int = 0
     is_confirmed: bool = True
@@ -88,7 +90,7 @@ class Row:
 
     name: str
     severity: str
-    condition: Callable[[Evidence], Iterator[Fact]]
+    condition: Callable[[Evidence], Iterator[Symptom]]
     message: str
     unconfirmed_message: str = ""
     command: str = "eip-arbiter status {cluster} {options}"
@@ -98,31 +100,32 @@ class Row:
 # The conditions.
 
 
-def _find_outages(evidence: Evidence) -> Iterator[Fact]:
+def _find_outages(evidence: Evidence) -> Iterator[Symptom]:
     """Yield why each service is down, what Pacemaker waits for, and what the other nodes do."""
     down = [(health, health.outage) for health in evidence.addresses if health.outage]
     for health, outage in down:
         resource = health.context.address.resource
-        yield Fact(outage.reason, resource, outage.since_ms, outage.is_confirmed)
+        yield Symptom(outage.reason, resource, outage.since_ms, outage.is_confirmed)
     for health, outage in down:
         context = health.context
-        texts = [*readiness.describe_fencing(context), *_describe_other_nodes(health)]
-        yield from (Fact(text, is_confirmed=outage.is_confirmed) for text in texts)
+        facts = [*readiness.describe_fencing(context), *_describe_other_nodes(health)]
+        yield from (Symptom(fact, is_confirmed=outage.is_confirmed) for fact in facts)
 
 
-def _describe_other_nodes(health: AddressHealth) -> Iterator[str]:
+def _describe_other_nodes(health: AddressHealth) -> Iterator[Fact]:
     context, resource = health.context, health.context.address.resource
     for node in readiness.list_standby_nodes(context):
         if context.is_claiming(node) and not readiness.unreachable_reason(context, node):
-            yield f"{resource} is {context.resource_state(node)} on {node.name}"
+            yield describe_resource_state(resource, context.resource_state(node).value, node)
         if reason := health.readiness.node_reasons.get(node.instance_id):
-            yield f"{node.name} {reason}"
+            yield reason.about(node.name)
     for instance_id, node in sorted(context.state.nodes.items()):
         if instance_id not in context.state.verified_nodes and context.is_claiming(node):
-            yield f"{instance_id} reports that it runs {resource}, but is not a confirmed member"
+            text = f"{instance_id} reports that it runs {resource}, but is not a confirmed member"
+            yield Fact(Cause.UNVERIFIED_CLAIM, text, (instance_id, resource))
 
 
-def _find_partitions(evidence: Evidence) -> Iterator[Fact]:
+def _find_partitions(evidence: Evidence) -> Iterator[Symptom]:
     """Yield the standby nodes that are reporting, but cannot reach a live active node."""
     for context in (health.context for health in evidence.addresses):
         holder, resource = context.holder, context.address.resource
@@ -134,16 +137,18 @@ def _find_partitions(evidence: Evidence) -> Iterator[Fact]:
             lost_for_ms = node.report.suspects.get(holder.name)
             since_ms = 0 if lost_for_ms is None else node.report.sent_at_ms - lost_for_ms
             if reason := readiness.partitioned_reason(context, node):
-                yield Fact(f"{node.name} {reason}", since_ms=since_ms)
+                yield Symptom(reason.about(node.name), since_ms=since_ms)
             elif readiness.is_split_from_holder(context, node):
                 text = f"{node.name} cannot reach {holder.name}, which has the floating IP"
-                yield Fact(text, since_ms=since_ms)
+                names = (node.name, holder.name)
+                yield Symptom(Fact(Cause.PARTITIONED, text, names), since_ms=since_ms)
                 if context.is_claiming(node):
-                    yield Fact(f"{resource} runs on both {holder.name} and {node.name}")
-                yield from map(Fact, readiness.describe_fencing(context))
+                    text = f"{resource} runs on both {holder.name} and {node.name}"
+                    yield Symptom(Fact(Cause.ACTIVE_ON_MULTIPLE_NODES, text, (resource, *names)))
+                yield from map(Symptom, readiness.describe_fencing(context))
 
 
-def _find_refused_moves(evidence: Evidence) -> Iterator[Fact]:
+def _find_refused_moves(evidence: Evidence) -> Iterator[Symptom]:
     """Yield the failed dry runs, and the failbacks that follow a move that EC2 has denied."""
     for health in evidence.addresses:
         context, request = health.context, health.context.decision.request
@@ -152,18 +157,20 @@ def _find_refused_moves(evidence: Evidence) -> Iterator[Fact]:
             code = health.findings.dry_run_errors.get(node.instance_id)
             if not code or readiness.not_ready_reason(context, node):
                 continue
-            yield Fact(f"{node.name} {health.readiness.node_reasons[node.instance_id]}")
+            yield Symptom(health.readiness.node_reasons[node.instance_id].about(node.name))
             if health.findings.is_untagged:
-                yield Fact(readiness.describe_untagged_address(context.address))
+                yield Symptom(readiness.describe_untagged_address(context.address))
             elif code == UNAUTHORIZED and not context.address.is_overlay_ip:
                 targets = f"{node.instance_id} or {node.interface_id}"
-                yield Fact(f"The {TAG_CLUSTER} tag may be missing on {targets}")
+                text = f"The {TAG_CLUSTER} tag may be missing on {targets}"
+                yield Symptom(Fact(Cause.NODE_POSSIBLY_UNTAGGED, text, (node.instance_id,)))
         if request and request.is_failback:
             target = context.node_name(request.target)
-            yield Fact(f"The service is being moved back to {target}, because EC2 denied a move")
+            text = f"The service is being moved back to {target}, because EC2 denied a move"
+            yield Symptom(Fact(Cause.FAILBACK, text, (target,)))
 
 
-def _find_unknown_services(evidence: Evidence) -> Iterator[Fact]:
+def _find_unknown_services(evidence: Evidence) -> Iterator[Symptom]:
     """Yield why nothing shows whether a service runs, unless an operator has caused that."""
     for health in evidence.addresses:
         is_explained = (
@@ -173,10 +180,10 @@ def _find_unknown_services(evidence: Evidence) -> Iterator[Fact]:
             or readiness.is_resource_unknown(health.context)
         )
         if health.serving == "unknown" and not is_explained:
-            yield Fact(health.unknown_reason)
+            yield Symptom(health.unknown_reason)
 
 
-def _find_failover_obstacles(evidence: Evidence) -> Iterator[Fact]:
+def _find_failover_obstacles(evidence: Evidence) -> Iterator[Symptom]:
     """Yield why no standby node is ready, unless no failover is expected to work now."""
     for health in evidence.addresses:
         context, result = health.context, health.readiness
@@ -188,26 +195,25 @@ def _find_failover_obstacles(evidence: Evidence) -> Iterator[Fact]:
         if is_planned:
             continue
         if readiness.is_set_up(context) and (node := find_ungranted_node(context)):
-            text = (
-                f"{node.name} has {context.address.ip}, but the arbiter has not assigned it there"
-            )
-            yield Fact(text, is_confirmed=False)
-        texts = [
-            f"{context.node_name(id_)} {result.node_reasons[id_]}" for id_ in result.blocking_nodes
+            ip = context.address.ip
+            text = f"{node.name} has {ip}, but the arbiter has not assigned it there"
+            yield Symptom(Fact(Cause.IP_WITHOUT_GRANT, text, (ip,)), is_confirmed=False)
+        facts = [
+            result.node_reasons[id_].about(context.node_name(id_)) for id_ in result.blocking_nodes
         ]
-        texts += [result.reason] if result.reason else []
-        yield from (Fact(text, is_confirmed=result.verdict == "no") for text in texts)
+        facts += [result.reason] if result.reason else []
+        yield from (Symptom(fact, is_confirmed=result.verdict == "no") for fact in facts)
 
 
-def _find_offline_nodes(evidence: Evidence) -> Iterator[Fact]:
+def _find_offline_nodes(evidence: Evidence) -> Iterator[Symptom]:
     """Yield each member that does not report, or is not a working member of the cluster."""
     for context in (health.context for health in evidence.addresses[:1]):
         for instance_id, node in sorted(context.state.verified_nodes.items()):
             if reason := readiness.offline_reason(context, node):
-                yield Fact(f"{node.name} {reason}", instance_id)
+                yield Symptom(reason.about(node.name), instance_id)
 
 
-def _find_configuration_errors(evidence: Evidence) -> Iterator[Fact]:
+def _find_configuration_errors(evidence: Evidence) -> Iterator[Symptom]:
     """Yield the errors in the tags, the network interfaces, the resources and the fallback."""
     state = evidence.state
     members = readiness.keep_confirmed_members(state).verified_nodes
@@ -216,32 +222,43 @@ def _find_configuration_errors(evidence: Evidence) -> Iterator[Fact]:
         # A cluster whose nodes have been silent for an hour is no longer in use.
         if not any(evidence.now_ms - report.sent_at_ms < HOUR_MS for report in reports):
             return
-        yield Fact(f"No usable floating IP is tagged eip-arbiter:cluster={state.cluster_id}")
-    for error in evidence.last_check.tag_errors:
-        yield Fact(f"A tag was not applied: {sanitize(error)}")
-    yield from (Fact(sanitize(message)) for message in evidence.last_check.lost_tags)
+        text = f"No usable floating IP is tagged eip-arbiter:cluster={state.cluster_id}"
+        yield Symptom(Fact(Cause.NO_FLOATING_IP, text))
+    # Each stored message is about a different tag, so its position identifies it.
+    for index, error in enumerate(evidence.last_check.tag_errors):
+        text = f"A tag was not applied: {sanitize(error)}"
+        yield Symptom(Fact(Cause.IP_TAG_ERROR, text, (index,)))
+    for index, message in enumerate(evidence.last_check.lost_tags):
+        yield Symptom(Fact(Cause.TAG_LOST, sanitize(message), (index,)))
     for health in evidence.addresses:
-        yield from map(Fact, _describe_address_errors(health))
+        yield from map(Symptom, _describe_address_errors(health))
     for instance_id, node in sorted(state.nodes.items()) if evidence.addresses else ():
         if instance_id not in members and not liveness.shutdown_state(node):
-            yield Fact(_describe_unverified_instance(state, node))
+            text = _describe_unverified_instance(state, node)
+            yield Symptom(Fact(Cause.UNVERIFIED_INSTANCE, text, (instance_id,)))
         elif node.tag_errors and liveness.shutdown_state(node) != "terminated":
-            yield Fact(f"{node.name} has a tag error: {sanitize(node.tag_errors)}")
+            text = f"{node.name} has a tag error: {sanitize(node.tag_errors)}"
+            yield Symptom(Fact(Cause.NODE_TAG_ERROR, text, (instance_id,)))
 
 
-def _describe_address_errors(health: AddressHealth) -> Iterator[str]:
+def _describe_address_errors(health: AddressHealth) -> Iterator[Fact]:
     context, address = health.context, health.context.address
     if health.findings.is_untagged:
         yield readiness.describe_untagged_address(address)
     if not readiness.is_set_up(context):
         return
     if is_resource_deleted(context):
-        yield f"Pacemaker has no resource named {address.resource}"
+        yield _describe_missing_resource(address.resource)
     holder = None if address.is_overlay_ip else context.holder
-    if holder and (problem := holder.interface_problem(address.floating_ip)):
-        yield f"{holder.name} {problem}"
+    if holder and (problem := context.interface_reason(holder)):
+        yield problem.about(holder.name)
     for node, reason in list_fallback_faults(context):
-        yield f"The fallback might not work, because {node.name} {reason}"
+        text = f"The fallback might not work, because {node.name} {reason}"
+        yield Fact(Cause.FALLBACK_FAULT, text, (node.instance_id,))
+
+
+def _describe_missing_resource(resource: str) -> Fact:
+    return Fact(Cause.RESOURCE_MISSING, f"Pacemaker has no resource named {resource}", (resource,))
 
 
 def _describe_unverified_instance(state: ClusterState, node: Node) -> str:
@@ -254,31 +271,34 @@ def _describe_unverified_instance(state: ClusterState, node: Node) -> str:
     return f"{instance_id} has the cluster's tag, but is in the Corosync cluster {other}"
 
 
-def _find_planned_work(evidence: Evidence) -> Iterator[Fact]:
+def _find_planned_work(evidence: Evidence) -> Iterator[Symptom]:
     """Yield the disabled and unmanaged resources, and the operators' failover requests."""
     for health in evidence.addresses:
         context, request = health.context, health.context.decision.request
-        if health.disabled_resource:
-            yield Fact(f"{health.disabled_resource} is disabled in Pacemaker")
+        if name := health.disabled_resource:
+            text = f"{name} is disabled in Pacemaker"
+            yield Symptom(Fact(Cause.RESOURCE_DISABLED, text, (name,)))
         elif health.observation.state == ServiceState.UNMANAGED:
-            yield Fact(health.unknown_reason)
+            yield Symptom(health.unknown_reason)
         if request and not request.is_failback:
             target = context.node_name(request.target)
             expiry = format_deadline(request.until_ms, context.now_ms)
             text = (
                 f"An operator has requested a move to {target}, and the request expires at {expiry}"
             )
-            yield Fact(text, since_ms=request.issued_at_ms)
-            yield Fact(describe_progress(context, request))
+            fact = Fact(Cause.REQUEST_PENDING, text, (target, expiry))
+            yield Symptom(fact, since_ms=request.issued_at_ms)
+            yield Symptom(describe_progress(context, request))
 
 
-def _find_missing_setup(evidence: Evidence) -> Iterator[Fact]:
+def _find_missing_setup(evidence: Evidence) -> Iterator[Symptom]:
     """Yield why an IP does not follow a resource yet, as between `join` and `eip-agent setup`."""
     for context in (health.context for health in evidence.addresses):
         if readiness.is_resource_unknown(context):
-            yield Fact(f"Pacemaker has no resource named {context.address.resource}")
+            yield Symptom(_describe_missing_resource(context.address.resource))
         elif readiness.is_externally_managed(context):
-            yield Fact(f"Another resource agent still moves {context.address.ip}")
+            text = f"Another resource agent still moves {context.address.ip}"
+            yield Symptom(Fact(Cause.IP_EXTERNALLY_MANAGED, text, (context.address.ip,)))
 
 
 TABLE = (
@@ -352,28 +372,29 @@ TABLE = (
 
 def find_problems(evidence: Evidence, cli_options: str) -> Iterator[Problem]:
     """Yield a problem for each row whose condition holds, most important first."""
-    stated = set[str]()
+    stated = set[Fact]()
     for row in TABLE:
-        if facts := list(row.condition(evidence)):
-            texts = [text for text in dict.fromkeys(f.text for f in facts) if text not in stated]
-            stated.update(texts)
-            yield _build_problem(row, facts, texts, evidence, cli_options)
+        if symptoms := list(row.condition(evidence)):
+            facts = dict.fromkeys(symptom.fact for symptom in symptoms)
+            new_facts = [fact for fact in facts if fact not in stated]
+            stated.update(new_facts)
+            yield _build_problem(row, symptoms, new_facts, evidence, cli_options)
 
 
 def _build_problem(
-    row: Row, facts: list[Fact], texts: list[str], evidence: Evidence, cli_options: str
+    row: Row, symptoms: list[Symptom], new_facts: list[Fact], evidence: Evidence, cli_options: str
 ) -> Problem:
-    """Return a row's problem. `texts` are the facts that no earlier row has stated."""
+    """Return a row's problem. `new_facts` are the facts that no earlier row has stated."""
     state, silences = evidence.state, evidence.last_check.silences
-    subjects = tuple(dict.fromkeys(fact.subject for fact in facts if fact.subject))
+    subjects = tuple(dict.fromkeys(each.subject for each in symptoms if each.subject))
     names = [
         state.addresses[each].ip if row.name == DOWN else state.nodes[each].name
         for each in subjects
     ]
     fields = {"cluster": state.cluster_id, "subjects": ", ".join(names), "options": cli_options}
-    is_confirmed = any(fact.is_confirmed for fact in facts)
+    is_confirmed = any(each.is_confirmed for each in symptoms)
     alert = evidence.last_check.alerts.get(row.name)
-    starts_ms = [fact.since_ms for fact in facts if fact.since_ms] + (
+    starts_ms = [each.since_ms for each in symptoms if each.since_ms] + (
         [alert.since_ms] if alert else []
     )
     since_ms = min(starts_ms, default=evidence.now_ms)
@@ -387,28 +408,30 @@ def _build_problem(
         kind=row.name,
         severity=row.severity,
         message=(row.message if is_confirmed else row.unconfirmed_message).format(**fields),
-        details=" ".join(f"{text}." for text in texts[:MAX_FACTS]),
+        details=" ".join(f"{fact}." for fact in new_facts[:MAX_FACTS]),
         command=row.command.format(**fields).rstrip(),
         subjects=subjects,
         since_ms=since_ms,
         due_at_ms=None if grace_ms is None else since_ms + grace_ms,
         silenced_until_ms=until_ms if until_ms > evidence.now_ms else 0,
         is_unconfirmed=not is_confirmed,
-        is_implied=not texts,
+        is_implied=not new_facts,
     )
 
 
-def describe_progress(context: RuleContext, request: FailoverRequest) -> str:
-    """Return a message that describes the progress of an operator's pending failover request."""
+def describe_progress(context: RuleContext, request: FailoverRequest) -> Fact:
+    """Return the progress of an operator's pending failover request."""
     target, resource = context.state.nodes.get(request.target), context.address.resource
     progress = target.report.request if target and target.report else None
     target_name = context.node_name(request.target)
     if progress is None:
-        return f"{target_name} has not seen the request yet"
+        return Fact(Cause.REQUEST_UNREAD, "has not seen the request yet").about(target_name)
     # In the "seen" state, the target knows of the request but has not started the move yet.
     if progress.state == RequestState.SEEN:
-        return f"{target_name} is waiting until Pacemaker is ready to move {resource}"
+        text = f"{target_name} is waiting until Pacemaker is ready to move {resource}"
+        return Fact(Cause.REQUEST_WAITING, text, (resource,))
     nodes = context.state.verified_nodes.values()
     resource_states = sorted((node.name, context.resource_state(node)) for node in nodes)
     summary = join_names(f"{status} on {name}" for name, status in resource_states)
-    return f"Pacemaker is moving the service to {target_name}: {resource} is {summary}"
+    text = f"Pacemaker is moving the service to {target_name}: {resource} is {summary}"
+    return Fact(Cause.REQUEST_MOVING, text, (resource,))

@@ -1,7 +1,7 @@
 """Check whether a standby node is ready to take over one floating IP.
 
-`check_readiness` is the entry point. The functions take a `RuleContext`, which holds the cluster
-state, the IP and the current time. Some also take the `Ec2Findings` from the last check of EC2.
+`check_readiness` is the entry point. Some functions take the `Ec2Findings` from the last check of
+EC2 in addition to the context.
 
 Each node reports `could_run`, which is whether Pacemaker would run the service there if it were
 banned from all other nodes. That does not cover quorum and fencing after a failure of the holder,
@@ -28,13 +28,17 @@ from eip_contract.state import ClusterState, LastReport, Node
 
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
+from eip_arbiter.facts import Cause, Fact
 from eip_arbiter.health.models import Ec2Findings
 from eip_arbiter.text import join_names, sanitize
 
 _FENCING_MESSAGES = {
-    FencingState.FAILED: "Pacemaker failed to fence {node}",
-    FencingState.PENDING: "Pacemaker is fencing {node}",
-    FencingState.REQUIRED: "Pacemaker must fence {node} before it recovers resources",
+    FencingState.FAILED: (Cause.FENCING_FAILED, "Pacemaker failed to fence {node}"),
+    FencingState.PENDING: (Cause.FENCING_PENDING, "Pacemaker is fencing {node}"),
+    FencingState.REQUIRED: (
+        Cause.FENCING_REQUIRED,
+        "Pacemaker must fence {node} before it recovers resources",
+    ),
 }
 
 
@@ -48,13 +52,13 @@ class Readiness:
             that follows the node's name. Nodes that are ready have no entry.
         blocking_nodes: The instance IDs of the standby nodes that keep the verdict from being
             "yes".
-        reason: A sentence that explains the verdict beyond `node_reasons`, or "" if there is none.
+        reason: A sentence that explains the verdict beyond `node_reasons`, if there is one.
     """
 
     verdict: str = "yes"
-    node_reasons: Mapping[str, str] = field(default_factory=dict)
+    node_reasons: Mapping[str, Fact] = field(default_factory=dict)
     blocking_nodes: Collection[str] = ()
-    reason: str = ""
+    reason: Fact | None = None
 
 
 # The condition of individual nodes.
@@ -89,15 +93,20 @@ def list_witness_reports(context: RuleContext) -> list[LastReport]:
 
 def describe_fencing(
     context: RuleContext, states: Collection[str] = _FENCING_MESSAGES
-) -> list[str]:
-    """Return a message for each node whose fencing a peer reports in one of the `states`."""
-    messages = {
-        _FENCING_MESSAGES[state].format(node=name)
+) -> list[Fact]:
+    """Return a fact for each node whose fencing a peer reports in one of the `states`."""
+    reported = {
+        (name, state)
         for report in list_witness_reports(context)
         for name, state in report.fencing.items()
         if state in states and name != report.node_name
     }
-    return sorted(messages)
+    return [
+        Fact(cause, message.format(node=name), (name,))
+        for each, (cause, message) in _FENCING_MESSAGES.items()
+        for name, state in sorted(reported)
+        if state == each
+    ]
 
 
 def get_reported_resource(context: RuleContext, node: Node) -> ResourceReport:
@@ -112,7 +121,7 @@ def get_reported_resource(context: RuleContext, node: Node) -> ResourceReport:
 
 def not_ready_reason(
     context: RuleContext, node: Node, findings: Ec2Findings | None = None
-) -> str | None:
+) -> Fact | None:
     """Return why the node is not ready to take over the IP, or None if it is ready.
 
     Moving the IP to a node can displace an Elastic IP that the node already has. The arbiter still
@@ -129,11 +138,12 @@ def not_ready_reason(
         or context.cannot_take_over_reason(node)
     )
     if dry_run_error and not reason:
-        return f"cannot get the floating IP: an EC2 dry run failed with {sanitize(dry_run_error)}"
+        text = f"cannot get the floating IP: an EC2 dry run failed with {sanitize(dry_run_error)}"
+        return Fact(Cause.DRY_RUN_FAILED, text, (dry_run_error,))
     return reason
 
 
-def unreachable_reason(context: RuleContext, node: Node) -> str | None:
+def unreachable_reason(context: RuleContext, node: Node) -> Fact | None:
     """Return why the node is considered unreachable, or None if it is reachable.
 
     A node is unreachable if its report is overdue, if EC2 shows it as shutting down or off, or if a
@@ -142,18 +152,20 @@ def unreachable_reason(context: RuleContext, node: Node) -> str | None:
     """
     if not context.is_fresh(node) or liveness.shutdown_state(node):
         return context.unavailable_reason(node)
-    peer = liveness.find_suspecting_peer(context.state, node, context.now_ms)
-    return f"has not reported since {peer.name} lost contact with it" if peer else None
+    if peer := liveness.find_suspecting_peer(context.state, node, context.now_ms):
+        text = f"has not reported since {peer.name} lost contact with it"
+        return Fact(Cause.SUSPECTED, text, (peer.name,))
+    return None
 
 
-def offline_reason(context: RuleContext, node: Node) -> str | None:
+def offline_reason(context: RuleContext, node: Node) -> Fact | None:
     """Return why the node does not report as a member that has finished joining, or None."""
     return unreachable_reason(context, node) or context.unavailable_reason(
         node, JOINED_STATES, allow_unhealthy=True
     )
 
 
-def partitioned_reason(context: RuleContext, node: Node) -> str | None:
+def partitioned_reason(context: RuleContext, node: Node) -> Fact | None:
     """Return a reason if the node has lost both quorum and contact with the holder.
 
     The result is None if the node has quorum or can reach the holder. The result is also None if
@@ -163,18 +175,21 @@ def partitioned_reason(context: RuleContext, node: Node) -> str | None:
     members = node.report.members if node.report else ()
     if holder is None or holder.name in members or unreachable_reason(context, holder):
         return None
-    is_isolated = context.is_in_minority(node) and not context.is_in_minority(holder)
-    return f"cannot reach {holder.name} and has no quorum" if is_isolated else None
+    if context.is_in_minority(node) and not context.is_in_minority(holder):
+        text = f"cannot reach {holder.name} and has no quorum"
+        return Fact(Cause.NO_QUORUM, text, (holder.name,))
+    return None
 
 
-def cannot_run_reason(context: RuleContext, node: Node) -> str | None:
+def cannot_run_reason(context: RuleContext, node: Node) -> Fact | None:
     """Return a reason if Pacemaker would not run the IP's resource on the node, or else None."""
     reported = get_reported_resource(context, node)
     if reported.could_run is not False:
         return None
-    fact = f"Pacemaker would not run {context.address.resource} on {node.name}"
-    failure = f", and {name} failed on {node.name}" if (name := reported.failed_resource) else ""
-    return f"is not eligible: {fact}{failure}"
+    resource, failed = context.address.resource, reported.failed_resource
+    text = f"is not eligible: Pacemaker would not run {resource} on {node.name}"
+    text += f", and {failed} failed on {node.name}" if failed else ""
+    return Fact(Cause.PACEMAKER_WOULD_NOT_RUN, text, (resource, failed))
 
 
 def get_current_failure(context: RuleContext, node: Node) -> str:
@@ -245,15 +260,16 @@ def check_readiness(context: RuleContext, findings: Ec2Findings) -> Readiness:
     # Pacemaker chooses among the nodes without regard to the IP, and the service then stays there.
     if unusable := [n.instance_id for n in standbys if _might_run_without_ip(context, n, findings)]:
         return replace(result, verdict="unknown", blocking_nodes=unusable)
-    reason = ""
+    reason = None
     if not any(
         context.is_claiming(n) or get_reported_resource(context, n).could_run for n in ready
     ):
-        question = f"whether Pacemaker would run {context.address.resource} there"
-        reason = f"{ready[0].name} has not reported {question}"
-    if findings.describe_error:
-        error = sanitize(findings.describe_error)
-        reason = f"The location of the floating IP could not be read from EC2: {error}"
+        resource = context.address.resource
+        text = f"has not reported whether Pacemaker would run {resource} there"
+        reason = Fact(Cause.NO_PREDICTION, text, (resource,)).about(ready[0].name)
+    if error := findings.describe_error:
+        text = f"The location of the floating IP could not be read from EC2: {sanitize(error)}"
+        reason = Fact(Cause.IP_LOOKUP_FAILED, text, (context.address.kind,))
     return replace(result, verdict="unknown" if reason else "yes", reason=reason)
 
 
@@ -264,7 +280,7 @@ def _might_run_without_ip(context: RuleContext, node: Node, findings: Ec2Finding
     return bool(is_unusable and not is_excluded)
 
 
-def _describe_failover_blocker(context: RuleContext, findings: Ec2Findings) -> str | None:
+def _describe_failover_blocker(context: RuleContext, findings: Ec2Findings) -> Fact | None:
     """Return why a failover to any node would fail, or None if there is no such general reason."""
     address = context.address
     if findings.is_untagged:
@@ -274,51 +290,62 @@ def _describe_failover_blocker(context: RuleContext, findings: Ec2Findings) -> s
     if not list_standby_nodes(context):
         return _describe_missing_standby(context.state)
     if context.holder is None:
-        stay_reason = liveness.in_use_reason(context.state, address, context.now_ms)
-        unclaimed = f"have not reported running {address.resource}, so {address.ip} has not moved"
-        return f"The nodes {stay_reason or unclaimed}"
+        if reason := liveness.in_use_reason(context.state, address, context.now_ms):
+            return replace(reason, text=f"The nodes {reason}")
+        text = f"have not reported running {address.resource}, so {address.ip} has not moved"
+        return Fact(Cause.IP_UNCLAIMED, f"The nodes {text}", (address.ip,))
+    return _describe_duplicate_name(context)
+
+
+def _describe_duplicate_name(context: RuleContext) -> Fact | None:
     nodes = [node for node in context.state.verified_nodes.values() if context.is_fresh(node)]
     for node in nodes:
         # Reports identify peers by name, so the arbiter cannot distinguish two nodes that have the
         # same name. A duplicate name therefore counts as a blocker.
         instance_ids = sorted(other.instance_id for other in nodes if other.name == node.name)
         if len(instance_ids) > 1:
-            return f"{join_names(instance_ids)} both report as {node.name}"
+            text = f"{join_names(instance_ids)} both report as {node.name}"
+            return Fact(Cause.DUPLICATE_NODE_NAME, text, (node.name,))
     return None
 
 
-def _describe_missing_standby(state: ClusterState) -> str:
+def _describe_missing_standby(state: ClusterState) -> Fact:
     # An instance becomes a member as soon as a peer names it, even if its reports are rejected.
     if missing := sorted(set(state.membership.members) - state.nodes.keys()):
-        return f"{missing[0]} has not registered, and may lack the eip-arbiter:cluster tag"
-    return "The cluster has no other node"
+        text = f"{missing[0]} has not registered, and may lack the eip-arbiter:cluster tag"
+        return Fact(Cause.MEMBER_NOT_REGISTERED, text, (missing[0],))
+    return Fact(Cause.NO_OTHER_NODE, "The cluster has no other node")
 
 
-def describe_untagged_address(address: Address) -> str:
+def describe_untagged_address(address: Address) -> Fact:
     """Return which tag is missing if the search by tag does not find a floating IP."""
     overlay = address.floating_ip
-    if not isinstance(overlay, OverlayIp):
-        return f"{address.ip} has lost its eip-arbiter:cluster tag or was released"
-    keys = f"eip-arbiter:routes or eip-arbiter:route:{overlay.destination}"
-    return f"{address.ip} has lost its {keys} tag on {join_names(overlay.route_table_ids)}"
+    if isinstance(overlay, OverlayIp):
+        keys = f"eip-arbiter:routes or eip-arbiter:route:{overlay.destination}"
+        text = f"{address.ip} has lost its {keys} tag on {join_names(overlay.route_table_ids)}"
+    else:
+        text = f"{address.ip} has lost its eip-arbiter:cluster tag or was released"
+    return Fact(Cause.IP_UNTAGGED, text, (address.resource,))
 
 
-def _describe_unfinished_move(context: RuleContext) -> str | None:
+def _describe_unfinished_move(context: RuleContext) -> Fact | None:
     """Return why a move of the IP is waiting or overdue, or None if there is no such move."""
     address, target = context.address, context.node_name(context.decision.holder)
     if node := context.move_blocked_by:
-        return (
+        text = (
             f"The move to {target} is waiting, because {target} is not running {address.resource} "
             f"and {node.name} may be running it"
         )
+        return Fact(Cause.MOVE_WAITING, text, (address.resource,))
     elapsed_ms = context.now_ms - address.decision.changed_at_ms
-    is_overdue = context.is_moving and elapsed_ms >= context.policy.move_timeout_ms
-    return f"EC2 has not confirmed the move to {target}" if is_overdue else None
+    if context.is_moving and elapsed_ms >= context.policy.move_timeout_ms:
+        return Fact(Cause.MOVE_OVERDUE, f"EC2 has not confirmed the move to {target}", (target,))
+    return None
 
 
-def _describe_pacemaker_obstacle(context: RuleContext) -> str | None:
+def _describe_pacemaker_obstacle(context: RuleContext) -> Fact | None:
     """Return why Pacemaker would not recover the service on any node, or None."""
     holder = context.holder
     if holder and holder.report and holder.report.pacemaker_state == NodeState.MAINTENANCE:
-        return f"{holder.name} is in maintenance mode"
+        return liveness.NOT_ONLINE_REASONS[NodeState.MAINTENANCE].about(holder.name)
     return next(iter(describe_fencing(context, [FencingState.FAILED])), None)

@@ -72,6 +72,8 @@ def _run_locked(settings: Settings, options: Options) -> int:
     print("Setup will make these changes:" if plan.changes else "Nothing to change.")
     for line in (*(f"  - {change}" for change in plan.changes), *plan.notes):
         print(line)
+    for warning in plan.warnings:
+        print(f"Warning: {warning}")
     if not plan.changes:
         return os.EX_OK
     _check_new_agents(plan)
@@ -83,6 +85,7 @@ def _run_locked(settings: Settings, options: Options) -> int:
         return EXIT_NOT_CONFIRMED
     _run(WAIT_UNTIL_IDLE)  # A change to the CIB would abort a move that is in progress.
     current = _retry(lambda: _create_plan(settings, options))
+    # The operator has confirmed these sentences, so any other list needs a new confirmation.
     if current.changes != plan.changes:
         raise SetupError("The cluster has changed in the meantime. Run this command again.")
     _apply(current)

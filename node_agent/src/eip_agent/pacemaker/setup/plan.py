@@ -43,6 +43,7 @@ class Plan:
     Attributes:
         changes: A sentence for each change.
         notes: What else the operator must know or do.
+        warnings: The risks that remain after the changes.
         commands: The commands to run first. A swap leaves the cluster in maintenance mode.
         marker: The swap that must prove complete before the final commands run, if there is one.
         final_commands: The commands that end maintenance mode and make the other changes.
@@ -53,6 +54,7 @@ class Plan:
 
     changes: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
     commands: list[Command] = field(default_factory=list)
     marker: Marker | None = None
     final_commands: list[Command] = field(default_factory=list)
@@ -123,8 +125,8 @@ def plan_leave(view: ClusterView, cluster: Cluster, *, is_agent_enabled: bool) -
     movers = {*replaced, *view.configuration.find_stock_agents()}
     for name, service in cluster.services.items():
         if movers.isdisjoint(service.parts):
-            plan.notes.append(
-                f"Warning: There is no resource agent to restore for {name}. Afterward, nothing "
+            plan.warnings.append(
+                f"There is no resource agent to restore for {name}. Afterward, nothing "
                 "moves its floating IP, which stays on its current node even after a failover."
             )
     if plan.other_nodes:
@@ -288,9 +290,8 @@ def _plan_multiple_active(plan: Plan, configuration: Configuration, cluster: Clu
     """Make a merge of partitions stop only the extra instance of each service."""
     cib = configuration.cib
     if not supports_stop_unexpected(cib):
-        plan.notes.append(
-            "Warning: Without fencing, Pacemaker before 2.1.3 restarts the service when "
-            "partitions merge."
+        plan.warnings.append(
+            "Without fencing, Pacemaker before 2.1.3 restarts the service when partitions merge."
         )
         return
     parts = (part for service in cluster.services.values() for part in service.parts)
@@ -312,8 +313,8 @@ def _plan_multiple_active(plan: Plan, configuration: Configuration, cluster: Clu
             )
             names.append(name)
         chosen = {*inherited[:1], *_list_multiple_active(cib, resource.findall("primitive"))}
-        plan.notes += [
-            f"Warning: Setup keeps your multiple-active={value} in {name}. With that value, the "
+        plan.warnings += [
+            f"Setup keeps your multiple-active={value} in {name}. With that value, the "
             "service can restart or stop when partitions merge."
             for value in sorted(chosen - {_STOP_UNEXPECTED})
         ]
