@@ -3,10 +3,6 @@
 Every client has short timeouts, so that the duration of each call has a known limit. The `call_*`
 helpers convert botocore's exceptions to `Ec2Error`. The error's `kind` indicates whether the call
 might have taken effect.
-
-A *move* points a floating IP to another node. An Elastic IP is moved by associating it with the
-node. An *overlay IP* is a private IP that VPC route tables direct to a node, so it is moved by
-changing those routes.
 """
 
 from __future__ import annotations
@@ -65,8 +61,8 @@ EC2_ROUTE_READ_CONFIG = _build_config(connect_seconds=0.5, read_seconds=0.5, att
 changed even if a read fails. The timeouts are short so that moving an overlay IP takes no longer
 than moving an Elastic IP with one retry."""
 EC2_RECONCILER_CONFIG = _build_config(EC2_CONNECT_SECONDS, EC2_READ_SECONDS, attempts=2)
-"""The configuration for the reconciler, which checks all clusters once a minute. botocore is
-allowed to back off and retry, because no move waits for these calls."""
+"""The configuration for the reconciler. botocore is allowed to back off and retry, because no move
+waits for these calls."""
 DYNAMODB_CONFIG = _build_config(
     QUICK_TIMEOUT_SECONDS, QUICK_TIMEOUT_SECONDS, attempts=QUICK_ATTEMPTS
 )

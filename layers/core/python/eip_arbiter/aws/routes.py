@@ -1,8 +1,7 @@
 """Find and move overlay IPs by reading and changing VPC route tables.
 
-An overlay IP is a private address outside the VPC's CIDR range. Clients reach it because route
-tables have a route from that address to the network interface of the cluster's active node. The
-route's destination is a /32, a /128, or a prefix list of such addresses.
+The target of an overlay IP's routes is the active node's network interface. Their destination lies
+outside the VPC's CIDR range, and is a /32, a /128, or a prefix list of such addresses.
 
 Operators declare an overlay IP with a tag on each route table. The tag's key contains the
 destination. The tag's value contains the cluster ID, followed by any options. (For an Elastic IP,

@@ -1,13 +1,11 @@
 """Track which instances belong to a cluster.
 
-An instance is a *member* if it has shared a Corosync membership with another member. Names, tags
-and files are not proof, because an instance launched from a member's image has them too. Each
-report lists the node's *peers*, which are the instances that its agent has seen in a membership.
+Names, tags and files do not prove that an instance is a member, because an instance launched from a
+member's image has them too. Each report therefore lists the node's *peers*, which are the instances
+that its agent has seen in a Corosync membership.
 
-The first members are a *holder* (a node that has a floating IP) and its peers. So a *clone* (an
-instance launched from a node's image) cannot become the first member while the original holds the
-IP. A *joining* instance names a member as its peer, but no member has confirmed that yet. Any other
-instance is *unverified*.
+The first members are a holder and its peers. So a *clone* (an instance launched from a node's
+image) cannot become the first member while the original holds the IP.
 
 A membership never expires, because a standby node that was off for a long time must still be able
 to take over. It ends if the instance is terminated or an operator removes it. Agents remember their

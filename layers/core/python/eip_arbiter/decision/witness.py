@@ -1,8 +1,8 @@
 """Find out from a node's peers whether the node runs a resource.
 
-Pacemaker shows every node the resources of its whole partition. A *witness* is a confirmed member
-that reports a resource as starting or started on another member. Its *testimony* stands in for the
-report of a node whose agent is dead or slow.
+Pacemaker shows every node the resources of its whole partition. The *testimony* of a witness, that
+a resource is starting or started on another member, stands in for the report of a node whose agent
+is dead or slow.
 
 An agent's view of Pacemaker can be several seconds older than its report, and reports arrive in any
 order. This module therefore compares the times of observations, not those of the reports.

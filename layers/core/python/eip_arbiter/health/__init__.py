@@ -8,6 +8,6 @@ through the reader that a caller passes in.
 - `addresses` summarizes one floating IP, from the evidence that the next three modules collect.
 - `serving` determines where the service runs, and `outages` whether that means that it is down.
 - `readiness` determines whether a standby node could take over.
-- `fallback` determines whether the nodes could move the IP without the arbiter.
+- `fallback_status` determines whether the nodes could move the IP without the arbiter.
 - `checker` applies the table to one cluster or to all clusters.
 """

@@ -1,7 +1,7 @@
-"""The health summaries of a cluster and of the fleet, which consists of all clusters.
+"""The health summaries of a cluster and of the fleet.
 
 `HealthChecker` is the entry point. It derives the problems from a cluster's state and from the
-stored result of the last periodic check, which the reconciler function runs once a minute.
+stored result of the reconciler's last check.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Whether a cluster has a working fallback, and which node used the fallback last.
 
-The *fallback* lets a node move a floating IP to itself while the arbiter is down. Only a node can
-check its own fallback, so everything here comes from the nodes' reports.
+Only a node can check its own fallback, so everything here comes from the nodes' reports.
 """
 
 from __future__ import annotations

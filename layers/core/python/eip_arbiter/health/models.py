@@ -1,8 +1,8 @@
 """The records that describe the health of a cluster.
 
 `health.problems` builds a list of `Problem` records, which alerts, the API and the dashboard
-present. The other records hold the results of the *reconciler*, a Lambda function that checks every
-cluster once a minute. The results are only reported to operators. No decision depends on them.
+present. The other records hold the results of the reconciler's checks. The results are only
+reported to operators. No decision depends on them.
 """
 
 from __future__ import annotations
@@ -121,7 +121,7 @@ class Assignment:
     """Where a floating IP was at the last check, so that the next check can detect a move.
 
     Attributes:
-        term: The IP's term, which increases with each grant.
+        term: The IP's term.
         node_name: The name of the holder.
     """
 
