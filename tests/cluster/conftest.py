@@ -107,25 +107,6 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
 
 
 @pytest.fixture(scope="session", autouse=True)
-def _precompile_agent() -> None:
-    """Give the nodes the agent's bytecode, which `eip-agent` would otherwise compile on each run.
-
-    Python checks the bytecode against a hash of the source files that the package installs.
-    """
-    if not sandbox.is_inside():
-        return
-    library = BASE_IMAGE / "usr/lib/eip-agent"
-    for source in ("node_agent/src", "layers/contract/python"):
-        ignore = shutil.ignore_patterns("__pycache__")
-        shutil.copytree(ROOT / source, library, ignore=ignore, dirs_exist_ok=True)
-    compile_all = [NODE_PYTHON, "-IS", "-m", "compileall", "-q", "--invalidation-mode=checked-hash"]
-    subprocess.run([*compile_all, library], check=True)
-    for path in library.rglob("*"):
-        if path.is_file() and path.suffix != ".pyc":
-            path.unlink()
-
-
-@pytest.fixture(scope="session", autouse=True)
 def _start_fork_server() -> Iterator[None]:
     """Make the nodes run `pcs` through `fork_server`."""
     if not sandbox.is_inside():
