@@ -1,10 +1,10 @@
 #!/bin/sh
-# Turn a new Debian instance into a node of the two-node example cluster. This script is part of the
-# agent's package. The user data in examples/cluster/template.yaml downloads the package and runs
-# the script once.
+# Turn a new Debian instance into a node of the two-node example cluster. This script is installed
+# with the agent. The user data in examples/cluster/template.yaml installs the agent and runs the
+# script once.
 #
 #   example-cluster-bootstrap all          Run all of the following steps in order.
-#   example-cluster-bootstrap install      Install the agent and any missing packages.
+#   example-cluster-bootstrap install      Install any missing packages, and protect instance metadata.
 #   example-cluster-bootstrap configure    Configure Corosync, the agent and nginx.
 #   example-cluster-bootstrap start        Start the services, or list them if systemd is not running.
 #   example-cluster-bootstrap cluster      Wait for both nodes, and then configure Pacemaker on n1.
@@ -14,7 +14,6 @@ set -eu
 umask 022 # The user data sets a stricter umask.
 
 SETTINGS=/etc/eip-example.conf
-PACKAGE=/var/cache/eip-agent/eip-agent.deb
 AGENT_CONF=/etc/eip-agent/eip-agent.conf
 PAGE=/var/lib/eip-example-page
 NGINX_CONF=/etc/nginx/eip-example.conf
@@ -73,8 +72,6 @@ install_packages() {
     else
         log "the distribution's packages are already installed"
     fi
-    [ -r "$PACKAGE" ] || fail "$PACKAGE is missing. The stack's user data should have downloaded it"
-    retry "dpkg --install $PACKAGE"
     # Block the metadata service before any server starts. An attacker with the role's credentials
     # could read the Corosync key and impersonate this node.
     /usr/lib/eip-agent/metadata-guard start root eip-agent
@@ -166,7 +163,7 @@ import dataclasses
 import os
 import sys
 
-sys.path.insert(0, "/usr/lib/eip-agent")
+sys.path.insert(0, "/usr/lib/eip-agent/eip-agent.pyz")
 
 from eip_agent.aws.client import AwsClock, ServiceClient
 from eip_agent.aws.http import AwsError

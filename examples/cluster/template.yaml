@@ -14,14 +14,14 @@ Parameters:
     Default: web
     AllowedPattern: "[A-Za-z0-9][A-Za-z0-9._-]{0,62}"
     Description: Cluster ID, which becomes the value of the tag eip-arbiter:cluster
-  AgentPackageUrl:
+  AgentInstallerUrl:
     Type: String
     AllowedPattern: "https?://[A-Za-z0-9._~:/?#@!$&()*+,;=%-]+"
-    Description: URL from which the nodes download eip-agent_..._all.deb at first boot, such as a presigned S3 URL
-  AgentPackageSha256:
+    Description: URL from which the nodes download eip-agent.sh at first boot, such as a presigned S3 URL
+  AgentInstallerSha256:
     Type: String
     AllowedPattern: "[0-9a-f]{64}"
-    Description: SHA-256 checksum of the package. The nodes reject a download that does not match
+    Description: SHA-256 checksum of eip-agent.sh. The nodes reject a download that does not match
   AdminCidr:
     Type: String
     AllowedPattern: "[0-9]{1,3}(\\.[0-9]{1,3}){3}/[0-9]{1,2}"
@@ -494,7 +494,7 @@ Resources:
             Fn::Sub:
               - |
                 #!/bin/sh
-                # Download the agent's package at first boot, and run the bootstrap script that it contains.
+                # Install the agent at first boot, and run the bootstrap script that comes with it.
                 set -eu
                 umask 077
                 mkdir -p /var/cache/eip-agent
@@ -519,12 +519,11 @@ Resources:
                     return 1
                 }
                 command -v curl || retry 'apt-get update && apt-get install -y curl'${CommandAgent}
-                package=/var/cache/eip-agent/eip-agent.deb
-                curl -fsS --retry 10 --retry-all-errors --retry-delay 10 -o "$package" '${AgentPackageUrl}'
-                echo "${AgentPackageSha256}  $package" | sha256sum --check
-                dpkg-deb --fsys-tarfile "$package" |
-                    tar -x -C /var/cache/eip-agent --strip-components 4 ./usr/lib/eip-agent/example-cluster-bootstrap
-                sh /var/cache/eip-agent/example-cluster-bootstrap all
+                installer=/var/cache/eip-agent/eip-agent.sh
+                curl -fsS --retry 10 --retry-all-errors --retry-delay 10 -o "$installer" '${AgentInstallerUrl}'
+                echo "${AgentInstallerSha256}  $installer" | sha256sum --check
+                sh "$installer"
+                /usr/lib/eip-agent/example-cluster-bootstrap all
               - Bus: {"Fn::ImportValue": !Sub "${ArbiterStack}-BusName"}
                 Table: {"Fn::ImportValue": !Sub "${ArbiterStack}-TableName"}
                 FunctionUrl: {"Fn::ImportValue": !Sub "${ArbiterStack}-FunctionUrl"}

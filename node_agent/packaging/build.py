@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Build the agent's .deb, .rpm, installer (eip-agent.sh) and software bill of materials (SBOM).
 
-layout.py lists the files. This script writes the .deb itself, so that `make acceptance` also works
-on systems without dpkg. `rpmbuild` creates the .rpm from rpm/eip-agent.spec. Neither needs root.
+layout.py lists the files. The .deb needs `dpkg-deb`, and the .rpm needs `rpmbuild`. The installer
+needs only Python, so it builds on any system. No artifact needs root.
 
 The build is reproducible: files are sorted, and every timestamp is SOURCE_DATE_EPOCH, which
 defaults to the time of the last commit.
@@ -13,14 +13,12 @@ from __future__ import annotations
 import argparse
 import email.utils
 import hashlib
-import io
 import json
 import os
 import re
 import shutil
 import subprocess
 import sys
-import tarfile
 import tempfile
 import textwrap
 import time
@@ -30,13 +28,14 @@ from layout import (
     NODE_AGENT_DIR,
     PACKAGING_DIR,
     PROJECT_DIR,
-    add_manifest,
     build_installer,
     collect_files,
     to_package_version,
 )
 
 DEB_FILENAME, RPM_FILENAME = "eip-agent_{}_all.deb", "eip-agent-{}-1.noarch.rpm"
+BUILD_TOOLS = {"deb": ("dpkg-deb", "dpkg"), "rpm": ("rpmbuild", "rpm")}
+"""The program that builds each package format, and the Debian package that contains it."""
 MAINTAINER = os.environ.get("MAINTAINER", "EIP Arbiter <packages@eip-arbiter.invalid>")
 """The contact address in the packages. The default is deliberately undeliverable."""
 
@@ -53,9 +52,10 @@ def main() -> int:
     parser.add_argument("--sign", metavar="KEY", help="sign the artifacts with this GnuPG key")
     arguments = parser.parse_args()
     kinds = [arguments.only] if arguments.only else list(builders)
-    if "rpm" in kinds and shutil.which("rpmbuild") is None:
-        sys.stderr.write("rpmbuild is missing. On Debian, run: apt-get install rpm\n")
-        return 1
+    for kind, (program, package) in BUILD_TOOLS.items():
+        if kind in kinds and shutil.which(program) is None:
+            sys.stderr.write(f"{program} is missing. On Debian, run: apt-get install {package}\n")
+            return 1
     os.environ["SOURCE_DATE_EPOCH"] = str(_get_source_date_epoch())
     output_dir = arguments.output_dir.resolve()
     output_dir.mkdir(parents=True, exist_ok=True)
@@ -81,7 +81,7 @@ def sign_artifact(artifact: Path, key: str) -> None:
 def build_deb(work_dir: Path, output_dir: Path, version: str) -> Path:
     """Build the package for Debian and Ubuntu, and return its path."""
     tree, version = work_dir / "tree", to_package_version(version)
-    control_dir = work_dir / "control"
+    control_dir = tree / "DEBIAN"
     stage_common_files(tree)
     _stage_for_deb(tree, version)
     files = sorted(path for path in tree.rglob("*") if path.is_file())
@@ -97,14 +97,10 @@ def build_deb(work_dir: Path, output_dir: Path, version: str) -> Path:
     control = (PACKAGING_DIR / "deb/control").read_text()
     text = control.format(version=version, kilobytes=kilobytes, maintainer=MAINTAINER)
     _write_file(control_dir / "control", text.encode(), 0o644)
-    # deb(5) specifies these members and their order.
-    members = {
-        "debian-binary": b"2.0\n",
-        "control.tar.gz": _compress(_build_tar_archive(control_dir)),
-        "data.tar.gz": _compress(_build_tar_archive(tree)),
-    }
+    _normalize_tree(tree)
     artifact = output_dir / DEB_FILENAME.format(version)
-    _write_file(artifact, _build_ar_archive(members), 0o644)
+    # The default compression differs between distributions, and not every dpkg can read zstd.
+    _run_command("dpkg-deb", "--root-owner-group", "-Zgzip", "--build", tree, artifact)
     return artifact
 
 
@@ -182,7 +178,7 @@ def write_sbom(work_dir: Path, output_dir: Path, version: str) -> Path:
 
 def stage_common_files(tree: Path) -> None:
     """Write the files shared by the .deb and the .rpm into the staging root directory `tree`."""
-    for name, (content, mode) in add_manifest(collect_files()).items():
+    for name, (content, mode) in collect_files().items():
         _write_file(tree / name, _compress(content) if name.endswith(".gz") else content, mode)
 
 
@@ -235,33 +231,6 @@ def _format_rpm_changelog(version: str) -> str:
         for entry in _read_changelog_entries(version)
     ]
     return "\n".join([f"* {date} {MAINTAINER} - {version}-1", *entries, ""])
-
-
-def _build_tar_archive(tree: Path) -> bytes:
-    """Return a reproducible tar archive of `tree`, in which root owns every file."""
-
-    def assign_to_root(entry: tarfile.TarInfo) -> tarfile.TarInfo:
-        entry.uid = entry.gid = 0
-        entry.uname = entry.gname = "root"
-        return entry
-
-    _normalize_tree(tree)
-    buffer = io.BytesIO()
-    # dpkg does not accept Python's default format, pax.
-    with tarfile.open(fileobj=buffer, mode="w", format=tarfile.GNU_FORMAT) as archive:
-        archive.add(tree, arcname=".", filter=assign_to_root)
-    return buffer.getvalue()
-
-
-def _build_ar_archive(members: dict[str, bytes]) -> bytes:
-    """Return an ar archive. `members` maps names of at most 15 characters to their contents."""
-    parts = [b"!<arch>\n"]
-    for name, content in members.items():
-        # The fields are the name, time, user ID, group ID, octal mode and size.
-        header = f"{name:16}{_get_source_date_epoch():<12}{0:<6}{0:<6}{100644:<8}{len(content):<10}"
-        padding = b"\n" * (len(content) % 2)
-        parts += [f"{header}`\n".encode(), content, padding]
-    return b"".join(parts)
 
 
 def _compress(content: bytes) -> bytes:

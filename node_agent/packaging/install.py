@@ -18,7 +18,6 @@ from __future__ import annotations
 
 import argparse
 import configparser
-import ctypes
 import fcntl
 import gzip
 import os
@@ -32,6 +31,8 @@ import zipfile
 from pathlib import Path
 
 LIB_DIR, CONFIG_PATH = Path("/usr/lib/eip-agent"), Path("/etc/eip-agent/eip-agent.conf")
+ZIPAPP_PATH = LIB_DIR / "eip-agent.pyz"
+"""The zip archive that contains all of the agent's Python code."""
 UNIT = "eip-agent.service"
 LOCK_PATH = Path("/run/eip-agent-install.lock")
 RESTART_FLAG = Path("/run/eip-agent-install.pending")
@@ -68,9 +69,9 @@ def main() -> None:
         # Remove the sample configuration from `files`, so that it cannot overwrite the real one.
         sample_config = files.pop(CONFIG_PATH)[0]
         old_config = CONFIG_PATH.read_bytes() if CONFIG_PATH.exists() else sample_config
-        new_config = (
-            apply_settings(old_config, arguments.settings) if arguments.settings else old_config
-        )
+        new_config = old_config
+        if arguments.settings:
+            new_config = apply_settings(old_config, arguments.settings, files[ZIPAPP_PATH][0])
         install_agent(archive, files, may_downgrade=arguments.downgrade)
     if new_config != old_config or not CONFIG_PATH.exists():
         RESTART_FLAG.touch()
@@ -106,17 +107,13 @@ def read_archive_files(archive: zipfile.ZipFile) -> Files:
     return files
 
 
-def apply_settings(config: bytes, assignments: list[str]) -> bytes:
+def apply_settings(config: bytes, assignments: list[str], zipapp: bytes) -> bytes:
     """Apply `name=value` assignments to the text of a configuration file, and return the new text.
 
-    Other lines are kept, and the file itself is not written. Exit if the new settings are invalid.
-    Also exit if they change `cluster_id` or `table` while this node still uses the agent.
+    Other lines are kept, and the file itself is not written. Exit if the agent in `zipapp` rejects
+    the new settings. Also exit if they change `cluster_id` or `table` while this node still uses
+    the agent.
     """
-    # Import the validation code from the installer's own zip archive (`sys.argv[0]`), so that the
-    # rules of the new version apply.
-    sys.path.insert(0, f"{sys.argv[0]}/tree{LIB_DIR}")
-    from eip_agent.config import SettingsError, load_settings  # noqa: PLC0415
-
     text = config.decode()
     old_settings = parse_settings(text)
     new_settings = dict(old_settings)
@@ -136,13 +133,7 @@ def apply_settings(config: bytes, assignments: list[str]) -> bytes:
             f"eip-agent: cannot edit {CONFIG_PATH}. "
             f"Add these settings manually: {' '.join(assignments)}"
         )
-    with tempfile.NamedTemporaryFile() as candidate:
-        Path(candidate.name).write_bytes(text.encode())
-        try:
-            load_settings(candidate.name, {})
-        except SettingsError as error:
-            problems = str(error).replace(candidate.name, str(CONFIG_PATH))
-            sys.exit(f"eip-agent: invalid configuration. Nothing was changed. {problems}")
+    validate_config(text, zipapp)
     # `cluster_id` selects the node's cluster. `table` selects its arbiter, the AWS stack that moves
     # the floating IP. Either may change only if the agent's service is disabled or missing.
     for name in ("cluster_id", "table"):
@@ -160,6 +151,23 @@ def apply_settings(config: bytes, assignments: list[str]) -> bytes:
                 f"{old_settings[name]} -> {new_settings[name]}."
             )
     return text.encode()
+
+
+def validate_config(text: str, zipapp: bytes) -> None:
+    """Exit if the agent in `zipapp`, which is the new version, rejects the configuration `text`."""
+    with tempfile.TemporaryDirectory() as directory:
+        # Python cannot import from an archive that is inside another archive.
+        agent, candidate = Path(directory, ZIPAPP_PATH.name), Path(directory, CONFIG_PATH.name)
+        agent.write_bytes(zipapp)
+        candidate.write_bytes(text.encode())
+        sys.path.append(str(agent))
+        from eip_agent.config import SettingsError, load_settings  # noqa: PLC0415
+
+        try:
+            load_settings(str(candidate), {})
+        except SettingsError as error:
+            problems = str(error).replace(str(candidate), str(CONFIG_PATH))
+            sys.exit(f"eip-agent: invalid configuration. Nothing was changed. {problems}")
 
 
 def parse_settings(text: str) -> dict[str, str]:
@@ -218,7 +226,7 @@ def install_agent(archive: zipfile.ZipFile, files: Files, *, may_downgrade: bool
     node_format = installed_format or query_package("pacemaker")[0]
     if installed_format and installed_version == version:
         print_line(f"The package eip-agent {version} is already installed.")
-        if any(is_outdated(path, *files[path]) for path in files if path.suffix == ".py"):
+        if is_outdated(ZIPAPP_PATH, *files[ZIPAPP_PATH]):
             print_line(
                 "The installed code differs from this installer's code and was not changed. "
                 "To replace it, install a package."
@@ -297,55 +305,15 @@ def install_package(package_format: str, package_path: str) -> None:
 
 
 def install_files(files: Files) -> None:
-    """Install the files without a package manager, and delete obsolete files.
+    """Install the files without a package manager.
 
-    /usr/lib/eip-agent is replaced as a whole, so that an interruption cannot leave modules from two
-    versions. Each file outside that directory is then replaced atomically.
+    Each file is replaced with one rename. All modules are in one file, so an interruption cannot
+    leave modules from two versions.
     """
-    lib_files = {path: file for path, file in files.items() if LIB_DIR in path.parents}
-    changed_paths = [path for path in files if is_outdated(path, *files[path])]
-    existing_lib_paths = {
-        path for path in LIB_DIR.rglob("*") if path.is_file() and path.suffix != ".pyc"
-    }
-    staging_dir = LIB_DIR.with_name(".eip-agent.new")
-    shutil.rmtree(staging_dir, ignore_errors=True)
-    # Replace the directory if any file in it has to be added, removed or changed.
-    if existing_lib_paths != lib_files.keys() or lib_files.keys() & changed_paths:
-        RESTART_FLAG.touch()
-        for path, file in lib_files.items():
-            replace_file(staging_dir / path.relative_to(LIB_DIR), *file)
-        # The manifest, which is named "files", lists the paths that the previous version installed.
-        old_manifest = (
-            (LIB_DIR / "files").read_text().split()
-            if LIB_DIR / "files" in existing_lib_paths
-            else []
-        )
-        # Delete the files outside LIB_DIR that the new version no longer has.
-        for path in set(map(Path, old_manifest)) - files.keys() - existing_lib_paths:
-            path.unlink(missing_ok=True)
-        replace_directory(staging_dir, LIB_DIR)
-        shutil.rmtree(staging_dir, ignore_errors=True)
-    for path in changed_paths:
-        if path not in lib_files:
+    for path, (content, mode) in files.items():
+        if is_outdated(path, content, mode):
             RESTART_FLAG.touch()
-            replace_file(path, *files[path])
-
-
-def replace_directory(new: Path, old: Path) -> None:
-    """Replace the directory `old` with the directory `new`.
-
-    If possible, the two directories are swapped atomically. The previous content then remains at
-    the path `new`, and the caller must delete it.
-    """
-    at_fdcwd, rename_exchange = -100, 2  # Constants from the Linux headers; see renameat2(2).
-    renameat2 = getattr(ctypes.CDLL(None), "renameat2", None)
-    if (
-        renameat2 is None
-        or renameat2(at_fdcwd, bytes(new), at_fdcwd, bytes(old), rename_exchange) != 0
-    ):
-        # Either `old` does not exist yet, or the system does not support an atomic swap.
-        shutil.rmtree(old, ignore_errors=True)
-        new.rename(old)
+            replace_file(path, content, mode)
 
 
 def is_outdated(path: Path, content: bytes, mode: int) -> bool:

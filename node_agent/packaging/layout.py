@@ -19,6 +19,7 @@ PYTHON_PACKAGES = (
     PROJECT_DIR / "layers/contract/python/eip_contract",
 )
 LIB_DIR = "usr/lib/eip-agent"
+ZIPAPP = f"{LIB_DIR}/eip-agent.pyz"
 UNIT_DIR = "usr/lib/systemd/system"
 # Each entry is (source path, installed path relative to /, mode).
 STATIC_FILES = (
@@ -29,7 +30,6 @@ STATIC_FILES = (
     # This example is not installed in /usr/share/doc, because minimal images omit that directory.
     (PROJECT_DIR / "examples/cluster/bootstrap.sh", f"{LIB_DIR}/example-cluster-bootstrap", 0o755),
     (NODE_AGENT_DIR / "etc/eip-agent.conf", "etc/eip-agent/eip-agent.conf", 0o644),
-    (NODE_AGENT_DIR / "systemd/eip-agent.service", f"{UNIT_DIR}/eip-agent.service", 0o644),
     (
         NODE_AGENT_DIR / "systemd/eip-metadata-guard.service",
         f"{UNIT_DIR}/eip-metadata-guard.service",
@@ -40,19 +40,11 @@ STATIC_FILES = (
         f"{UNIT_DIR}/nftables.service.d/eip-metadata-guard.conf",
         0o644,
     ),
+    # The installer writes this unit last, so the other files exist if this one does.
+    (NODE_AGENT_DIR / "systemd/eip-agent.service", f"{UNIT_DIR}/eip-agent.service", 0o644),
 )
-MAIN_MODULE = """\
-import sys
-
-if sys.version_info < (3, 9):
-    sys.exit("eip-agent: Python 3.9 or newer is required, found %d.%d" % sys.version_info[:2])
-
-from eip_agent.__main__ import main
-
-sys.exit(main())
-"""
 Files = dict[str, tuple[bytes, int]]
-"""The content and mode of each file, by installed path relative to /."""
+"""The content and mode of each file, by path relative to / or to the root of an archive."""
 
 
 def collect_files() -> Files:
@@ -60,23 +52,23 @@ def collect_files() -> Files:
 
     Man pages already have names that end in .gz, but their content is not compressed yet.
     """
-    files = {target: (source.read_bytes(), mode) for source, target, mode in STATIC_FILES}
-    files[f"{LIB_DIR}/__main__.py"] = MAIN_MODULE.encode(), 0o644
-    for path, name in _list_modules():
-        files[f"{LIB_DIR}/{name}"] = path.read_bytes(), 0o644
+    files = {ZIPAPP: (build_zipapp(), 0o644)}
     for page in sorted((NODE_AGENT_DIR / "man").glob("*.[1-8]")):
         files[f"usr/share/man/man{page.suffix[1:]}/{page.name}.gz"] = page.read_bytes(), 0o644
+    files.update({target: (source.read_bytes(), mode) for source, target, mode in STATIC_FILES})
     return files
 
 
-def add_manifest(files: Files) -> Files:
-    """Return `files` with a manifest added at /usr/lib/eip-agent/files.
+def build_zipapp() -> bytes:
+    """Return the content of eip-agent.pyz, a zip archive of all modules that Python can run.
 
-    The manifest lists every path that the agent installs under /usr. The packages and the installer
-    use it to delete files left by another version.
+    The archive contains no bytecode, which is specific to one minor version of Python.
     """
-    names = sorted(name for name in [*files, f"{LIB_DIR}/files"] if name.startswith("usr/"))
-    return {**files, f"{LIB_DIR}/files": ("".join(f"/{name}\n" for name in names).encode(), 0o644)}
+    members = {"__main__.py": ((PACKAGING_DIR / "zipapp_main.py").read_bytes(), 0o644)}
+    for package in PYTHON_PACKAGES:
+        for path in sorted(package.rglob("*.py")):
+            members[path.relative_to(package.parent).as_posix()] = path.read_bytes(), 0o644
+    return _build_zip_archive(members)
 
 
 def build_installer(version: str, *packages: Path) -> bytes:
@@ -91,24 +83,31 @@ def build_installer(version: str, *packages: Path) -> bytes:
             installer copies the files from the archive's tree/ directory.
     """
     version, files = to_package_version(version), collect_files()
-    files[f"{LIB_DIR}/uninstall"] = _build_uninstall_script(version, files), 0o755
-    members = {f"tree/{name}": file for name, file in add_manifest(files).items()}
+    # The installer writes the files in this order. The uninstall script is first, so that it can
+    # also remove an incomplete installation.
+    files = {f"{LIB_DIR}/uninstall": (_build_uninstall_script(version, files), 0o755), **files}
+    members = {f"tree/{name}": file for name, file in files.items()}
     members["version"] = version.encode(), 0o644
     members["__main__.py"] = (PACKAGING_DIR / "install.py").read_bytes(), 0o644
     members["postinst"] = (PACKAGING_DIR / "deb" / "postinst").read_bytes(), 0o644
     members.update({f"agent{path.suffix}": (path.read_bytes(), 0o644) for path in packages})
+    # Remove the launcher's comments, and make it run this file ("$0") instead of the installed
+    # agent.
+    launcher = re.sub(r"(?m)^# .*\n", "", (PACKAGING_DIR / "eip-agent").read_text())
+    return launcher.replace(f"/{ZIPAPP}", '"$0"').encode() + _build_zip_archive(members)
+
+
+def _build_zip_archive(members: Files) -> bytes:
+    """Return a reproducible zip archive that has the members in the given order."""
     buffer = io.BytesIO()
     # Compression would make the build irreproducible, because zlib versions differ in their output.
     with zipfile.ZipFile(buffer, "w", zipfile.ZIP_STORED) as archive:
-        for name, (content, mode) in sorted(members.items()):
+        for name, (content, mode) in members.items():
             member = zipfile.ZipInfo(name)
             member.create_system = 3  # Unix, regardless of the build platform.
             member.external_attr = mode << 16  # Zip stores the Unix mode in the upper 16 bits.
             archive.writestr(member, content)
-    # Remove the launcher's comments, and make it run this file ("$0") instead of the installed
-    # agent.
-    launcher = re.sub(r"(?m)^# .*\n", "", (PACKAGING_DIR / "eip-agent").read_text())
-    return launcher.replace(f"/{LIB_DIR}", '"$0"').encode() + buffer.getvalue()
+    return buffer.getvalue()
 
 
 def _build_uninstall_script(version: str, files: Files) -> bytes:
@@ -141,12 +140,3 @@ def to_package_version(version: str) -> str:
     Without the tilde, dpkg and rpm would consider a development build newer than its release.
     """
     return version.replace(".dev", "~dev")
-
-
-def _list_modules() -> list[tuple[Path, str]]:
-    """Return the source path of each module, and its path relative to /usr/lib/eip-agent."""
-    return [
-        (path, path.relative_to(package.parent).as_posix())
-        for package in PYTHON_PACKAGES
-        for path in sorted(package.rglob("*.py"))
-    ]

@@ -1,6 +1,6 @@
 """Tests the user data and the bootstrap script of examples/cluster on real nodes.
 
-The package download, the Corosync key, Pacemaker, pcs and the apt and dpkg locks are all real.
+The installer's download, the Corosync key, Pacemaker, pcs and the apt lock are all real.
 Three things are not: Debian's packages are already installed, the tests start the services instead
 of systemd, and EC2 is emulated. The first Availability Zone does not offer the instance type.
 
@@ -38,13 +38,12 @@ pytestmark = [pytest.mark.real_cluster, pytest.mark.nightly, pytest.mark.timeout
 ADDRESSES = {"n1": "10.0.0.10", "n2": "10.0.1.10"}
 PACKAGES_PORT = 8081
 BOOTSTRAP = "/usr/lib/eip-agent/example-cluster-bootstrap"
-CACHED_BOOTSTRAP = "/var/cache/eip-agent/example-cluster-bootstrap"
 SERVICES = "eip-metadata-guard corosync pacemaker pcsd eip-agent"
 PREFIX = "example-cluster-bootstrap: "
 USER_DATA = "/var/lib/user-data"
 LOG = "/var/log/cloud-init-output.log"
-INSTALL = "dpkg --install /var/cache/eip-agent/eip-agent.deb"
-DPKG_LOCK, LISTS_LOCK = "/var/lib/dpkg/lock-frontend", "/var/lib/apt/lists/lock"
+INSTALL = "apt-get update && apt-get install -y --no-install-recommends pcs"
+LISTS_LOCK = "/var/lib/apt/lists/lock"
 HOLD_LOCK_SCRIPT = f"""
 import fcntl, pathlib, sys, time
 lock, log = open(sys.argv[1], "w"), pathlib.Path("{LOG}")
@@ -66,9 +65,9 @@ class ExampleCluster:
 
 
 @pytest.fixture(scope="module")
-def package() -> Iterator[tuple[str, str]]:
-    """Serve the agent's package over HTTP, and yield its URL and SHA-256 checksum."""
-    path = build_package()
+def installer() -> Iterator[tuple[str, str]]:
+    """Serve the agent's installer over HTTP, and yield its URL and SHA-256 checksum."""
+    path = build_package("sh")
     handler = partial(QuietHandler, directory=str(path.parent))
     with http.server.ThreadingHTTPServer((network.AWS_ADDRESS, PACKAGES_PORT), handler) as server:
         thread = threading.Thread(target=server.serve_forever)
@@ -102,13 +101,13 @@ def unconfigured_cluster() -> Iterator[RealCluster]:
 
 @pytest.fixture(scope="module")
 def example(
-    unconfigured_cluster: RealCluster, package: tuple[str, str]
+    unconfigured_cluster: RealCluster, installer: tuple[str, str]
 ) -> Iterator[ExampleCluster]:
     work, cluster = sandbox.STATE / "aws", unconfigured_cluster
-    url, checksum = package
+    url, checksum = installer
     parameters = {
-        "AgentPackageUrl": url,
-        "AgentPackageSha256": checksum,
+        "AgentInstallerUrl": url,
+        "AgentInstallerSha256": checksum,
         "AdminCidr": "192.0.2.0/24",
         "FirstNodeAddress": ADDRESSES["n1"],
         "SecondNodeAddress": ADDRESSES["n2"],
@@ -148,8 +147,6 @@ def run_first_boot(cluster: RealCluster, aws: AwsEmulator, world: StackWorld, na
         "EIP_AGENT_ENDPOINT_URL": aws.endpoint_url,
         "EIP_EXAMPLE_RETRY_SECONDS": "0.5",
     }
-    if name == "n1":
-        hold_lock(cluster, name, DPKG_LOCK, until="trying again")
     return run_and_read_log(cluster, name, USER_DATA, environment)
 
 
@@ -177,12 +174,8 @@ def test_user_data_configures_the_node_and_prints_the_steps_that_need_systemd(
         lines = [line for line in output.splitlines() if line.startswith(PREFIX)]
         assert lines == [
             f"{PREFIX}the distribution's packages are already installed",
-            *[f"{PREFIX}'{INSTALL}' failed; trying again for ten minutes"] * (name == "n1"),
             f"{PREFIX}this is {name} of web, at {ADDRESSES[name]}",
-            (
-                f"{PREFIX}systemd is not running. Start {SERVICES},"
-                f" then run: {CACHED_BOOTSTRAP} cluster"
-            ),
+            f"{PREFIX}systemd is not running. Start {SERVICES}, then run: {BOOTSTRAP} cluster",
         ], output
         node = example.cluster.node(name)
         for unit in ("corosync", "pacemaker", "eip-agent", "eip-metadata-guard"):
@@ -318,11 +311,14 @@ def test_configure_step_rejects_a_wrong_or_missing_node_address(example: Example
     node.install("/etc/eip-example.conf", settings)
 
 
-def test_install_step_gives_up_on_a_held_lock_and_prints_the_retry_command(
+def test_install_step_gives_up_if_apt_keeps_failing_and_prints_the_retry_command(
     example: ExampleCluster,
 ) -> None:
-    hold_lock(example.cluster, "n1", DPKG_LOCK, until="status")
-    command = f"({BOOTSTRAP} install; echo status $?)"
+    node = example.cluster.node("n1")
+    node.run(["sed", "-i", "/^Package: pcs$/,/^$/d", "/var/lib/dpkg/status"])
+    # The real apt-get would take minutes to fail 120 times.
+    node.install("/var/fake/apt-get", "#!/bin/sh\nexit 100\n", 0o755)
+    command = f"(PATH=/var/fake:$PATH {BOOTSTRAP} install; echo status $?)"
     output = run_and_read_log(example.cluster, "n1", command, {"EIP_EXAMPLE_RETRY_SECONDS": "0"})
     assert output.splitlines()[-2:] == [
         f"{PREFIX}'{INSTALL}' failed 120 times. Fix the error above, then run: sh {BOOTSTRAP} all",

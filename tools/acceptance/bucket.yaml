@@ -1,5 +1,5 @@
 AWSTemplateFormatVersion: "2010-09-09"
-Description: EIP Arbiter acceptance test, the bucket for the functions' code and the agent's package
+Description: EIP Arbiter acceptance test, the bucket for the functions' code and the agent's installer
 
 Resources:
   Bucket:

@@ -21,7 +21,7 @@ WAIT_FOR_BOOT = (
 )
 AGENT_STATUS = "eip-agent status"
 _FOLDER = Path(__file__).parent
-_PACKAGE_URL_SECONDS = 3600
+_URL_TTL_SECONDS = 3600
 
 
 def deploy_arbiter(run: Run) -> str:
@@ -58,14 +58,14 @@ def deploy_cluster(run: Run) -> str:
     names = run.stack_names
     bus = run.stacks.get_outputs(names.arbiter)["BusName"]
     run.stacks.create(names.fixtures, _FOLDER / "fixtures.yaml", {"BusName": bus})
-    package, s3 = _build_agent_package(), run.client("s3")
-    location = {"Bucket": _get_bucket(run), "Key": "eip-agent.deb"}
-    s3.put_object(**location, Body=package)
+    installer, s3 = _build_agent_installer(), run.client("s3")
+    location = {"Bucket": _get_bucket(run), "Key": "eip-agent.sh"}
+    s3.put_object(**location, Body=installer)
     parameters = {
         "ArbiterStack": names.arbiter,
         "ClusterId": CLUSTER,
-        "AgentPackageUrl": s3.generate_presigned_url("get_object", location, _PACKAGE_URL_SECONDS),
-        "AgentPackageSha256": hashlib.sha256(package).hexdigest(),
+        "AgentInstallerUrl": s3.generate_presigned_url("get_object", location, _URL_TTL_SECONDS),
+        "AgentInstallerSha256": hashlib.sha256(installer).hexdigest(),
         "AdminCidr": f"{run.client_ip}/32",
         "SystemsManager": "yes",
         "OverlayIp": OVERLAY_IP,
@@ -126,9 +126,8 @@ def _get_bucket(run: Run) -> str:
     return run.stacks.get_outputs(run.stack_names.bucket)["BucketName"]
 
 
-def _build_agent_package() -> bytes:
+def _build_agent_installer() -> bytes:
     with tempfile.TemporaryDirectory() as folder:
         command = [sys.executable, str(ROOT / "node_agent/packaging/build.py"), folder]
-        subprocess.run([*command, "--only", "deb"], stdout=subprocess.DEVNULL, check=True)
-        (package,) = Path(folder).glob("*.deb")
-        return package.read_bytes()
+        subprocess.run([*command, "--only", "sh"], stdout=subprocess.DEVNULL, check=True)
+        return Path(folder, "eip-agent.sh").read_bytes()

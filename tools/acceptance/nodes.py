@@ -13,7 +13,7 @@ from botocore.exceptions import ClientError
 from tools.acceptance.errors import AcceptanceError
 from tools.acceptance.timing import Timing
 
-AGENT_LIBRARY = "/usr/lib/eip-agent"
+AGENT_LIBRARY = "/usr/lib/eip-agent/eip-agent.pyz"
 _PROBE = Path(__file__).with_name("probe.py")
 
 

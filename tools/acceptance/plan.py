@@ -55,7 +55,7 @@ Requirements:
   Outbound access to port 80 from this machine
 
 Resources to create:
-  Stack {stacks.bucket}: a bucket for the functions' code and the agent's package
+  Stack {stacks.bucket}: a bucket for the functions' code and the agent's installer
   Stack {stacks.arbiter}: the arbiter (template.yaml)
   Stack {stacks.fixtures}: a second Elastic IP, and a queue for the arbiter's events
   Stack {stacks.cluster}: the example cluster (examples/cluster/template.yaml)

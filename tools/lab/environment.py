@@ -151,9 +151,9 @@ def start_agent(cluster: RealCluster, name: str, env: Mapping[str, str] | None =
     )
 
 
-def build_package() -> Path:
-    """Build the Debian package from this checkout and return its path."""
-    build = [sys.executable, str(ROOT / "node_agent/packaging/build.py"), "--only", "deb"]
+def build_package(kind: str = "deb") -> Path:
+    """Build the Debian package ("deb") or the installer ("sh"), and return its path."""
+    build = [sys.executable, str(ROOT / "node_agent/packaging/build.py"), "--only", kind]
     folder = str(sandbox.STATE / "packages")
     process = subprocess.run([*build, folder], check=True, capture_output=True, text=True)
     return Path(process.stdout.strip())

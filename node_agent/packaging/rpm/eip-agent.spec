@@ -3,7 +3,7 @@
 %global _buildhost reproducible
 %global use_source_date_epoch_as_buildtime 1
 %global clamp_mtime_to_source_date_epoch 1
-# Do not generate bytecode, which is specific to one minor version of Python.
+# Package the files unchanged, so that they match the .deb and the SBOM.
 %global __os_install_post %{nil}
 
 Name: eip-agent
@@ -53,17 +53,14 @@ else
     getent passwd eip-agent >/dev/null || useradd --system --user-group --groups haclient \
         --home-dir / --shell /usr/sbin/nologin --comment "EIP Arbiter node agent" eip-agent
 fi
-stale_files=$(find /usr/lib/eip-agent -type f | grep -vxFf /usr/lib/eip-agent/files || :)
-# Unlike dpkg, RPM deletes the previous version's files only after this scriptlet. Until then, an old
-# Python package would hide a new module of the same name, and the restarted agent would crash.
-echo "$stale_files" | grep '/__init__\.py$' | xargs -d '\n' rm -f
-case $stale_files in
-*/uninstall*) echo "$stale_files" | xargs -d '\n' rm -f ;;
-*) stale_files= ;;
-esac
+previous_version=
+if [ -e /usr/lib/eip-agent/uninstall ]; then
+    rm /usr/lib/eip-agent/uninstall
+    previous_version=unpackaged
+fi
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload
-if [ "$1" -gt 1 ] || [ -n "$stale_files" ]; then
+if [ "$1" -gt 1 ] || [ -n "$previous_version" ]; then
     systemctl try-restart eip-agent.service ||
         echo "eip-agent.service failed to restart. Run: journalctl -u eip-agent" >&2
 fi

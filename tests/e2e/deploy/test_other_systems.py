@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
+import zipfile
 from pathlib import Path
 
 import pytest
@@ -13,13 +14,15 @@ from tests import ROOT
 from tests.support.prerequisites import require
 from tools.source_tree import copy_project
 
+BUILD = (".venv-sam/bin/python", "node_agent/packaging/build.py", "dist")
+
 
 @pytest.fixture(scope="module")
 def project(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return a copy of the project. The folder `bin` next to it has the only available programs."""
     folder = tmp_path_factory.mktemp("workstation")
     (folder / "bin").mkdir()
-    for name in ("awk", "gzip", "make"):
+    for name in ("awk", "make"):
         (folder / "bin" / name).symlink_to(str(shutil.which(name, path=os.defpath)))
     (folder / "bin/uname").write_text("#!/bin/sh\necho Darwin\n")
     (folder / "bin/uname").chmod(0o755)
@@ -57,8 +60,10 @@ def test_acceptance_starts_with_only_the_packages_of_the_sam_cli(project: Path) 
     assert "Resources to create" in run(project, "make", "--old-file=.venv-sam/.ok", "acceptance")
 
 
-def test_debian_package_builds_without_dpkg_and_git(project: Path) -> None:
-    require("dpkg-deb", available=shutil.which("dpkg-deb") is not None)
-    build = (".venv-sam/bin/python", "node_agent/packaging/build.py", "dist", "--only=deb")
-    package = run(project, *build).strip()
-    assert b"./usr/lib/eip-agent/" in subprocess.check_output(["dpkg-deb", "--contents", package])
+def test_installer_builds_with_only_python(project: Path) -> None:
+    with zipfile.ZipFile(run(project, *BUILD, "--only=sh").strip()) as installer:
+        assert "tree/usr/lib/eip-agent/eip-agent.pyz" in installer.namelist()
+
+
+def test_debian_package_build_names_the_missing_program(project: Path) -> None:
+    assert run(project, *BUILD, "--only=deb", status=1).startswith("dpkg-deb is missing")

@@ -113,9 +113,7 @@ def test_development_version_sorts_before_next_release(signed_release: Path) -> 
     assert wheel.name == f"eip_arbiter-{python_version}-py3-none-any.whl"
     with zipfile.ZipFile(signed_release / "eip-agent.sh") as installer:
         assert installer.read("version").decode() == version
-        assert (
-            python_version
-            in installer.read("tree/usr/lib/eip-agent/eip_agent/__init__.py").decode()
-        )
+        with zipfile.ZipFile(installer.open("tree/usr/lib/eip-agent/eip-agent.pyz")) as zipapp:
+            assert python_version in zipapp.read("eip_agent/__init__.py").decode()
     assert f"eip-arbiter/{python_version}/" in (signed_release / "stack/template.yaml").read_text()
     assert (signed_release / "CHANGES.md").read_text().startswith(f"## {__version__} (unreleased)")

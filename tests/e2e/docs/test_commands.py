@@ -48,7 +48,7 @@ AWS_CUSTOM_COMMANDS = {
 }  # fmt: skip
 """The options of AWS CLI commands that are not API operations, and so are unknown to botocore."""
 BUILD_OUTPUTS = {
-    f"dist/eip-agent_{__version__}_all.deb",
+    "dist/eip-agent.sh",
     f"dist/release/eip_arbiter-{__version__}-py3-none-any.whl",
     "dist/release/stack",
     "dist/release/stack/template.yaml",

@@ -22,8 +22,8 @@ from tools.lab.emulator.world import StackWorld
 
 TEMPLATE = ROOT / "examples/cluster/template.yaml"
 REQUIRED_PARAMETERS = {
-    "AgentPackageUrl": "https://packages.example/eip-agent_0.5.0_all.deb",
-    "AgentPackageSha256": "0" * 64,
+    "AgentInstallerUrl": "https://packages.example/eip-agent.sh",
+    "AgentInstallerSha256": "0" * 64,
     "AdminCidr": "192.0.2.0/24",
 }
 CLAIM_TIMEOUT_SECONDS = 40.0

@@ -134,8 +134,8 @@ def test_switchover_moves_the_elastic_ip_without_disassociating_it(
     [
         ("FirstNodeAddress", "10.0.1.10", "FirstNodeAddress"),
         ("SecondNodeAddress", "10.0.1.255", "SecondNodeAddress"),
-        ("AgentPackageSha256", "abc", "AgentPackageSha256"),
-        ("AgentPackageUrl", "https://x'; reboot; '", "AgentPackageUrl"),
+        ("AgentInstallerSha256", "abc", "AgentInstallerSha256"),
+        ("AgentInstallerUrl", "https://x'; reboot; '", "AgentInstallerUrl"),
         ("ClusterId", "a'b", "ClusterId"),
         ("AdminCidr", "everywhere", "AdminCidr"),
         ("NodeImage", "/no/such/parameter", "no SSM parameter"),

@@ -9,6 +9,7 @@ import re
 import shutil
 import stat
 import subprocess
+import zipfile
 from dataclasses import astuple, fields
 from pathlib import Path
 
@@ -30,8 +31,7 @@ EXPECTED_MODES = {
     "/usr/lib/eip-agent/eip-agent-alert": 0o755,
     "/usr/lib/eip-agent/example-cluster-bootstrap": 0o755,
     "/usr/lib/eip-agent/metadata-guard": 0o755,
-    "/usr/lib/eip-agent/eip_agent/__main__.py": 0o644,
-    "/usr/lib/eip-agent/eip_contract/report.py": 0o644,
+    "/usr/lib/eip-agent/eip-agent.pyz": 0o644,
     "/usr/lib/systemd/system/eip-agent.service": 0o644,
     "/usr/lib/systemd/system/eip-metadata-guard.service": 0o644,
     "/usr/lib/systemd/system/nftables.service.d/eip-metadata-guard.conf": 0o644,
@@ -70,7 +70,7 @@ def list_rpm_files(package: Path) -> dict[str, int]:
     return files
 
 
-def test_deb_and_rpm_contain_same_files_and_no_bytecode(packages: Packages) -> None:
+def test_deb_and_rpm_contain_same_files(packages: Packages) -> None:
     deb, rpm = list_deb_files(packages.deb), list_rpm_files(packages.rpm)
     format_specific = ("/usr/share/doc/eip-agent/", "/usr/share/lintian/", "/usr/share/licenses/")
     assert {
@@ -78,10 +78,18 @@ def test_deb_and_rpm_contain_same_files_and_no_bytecode(packages: Packages) -> N
     } == set()
     assert {name: deb[name] for name in deb.keys() & rpm.keys()}.items() <= rpm.items()
     assert EXPECTED_MODES.items() <= deb.items()
-    assert {Path(name).suffix for name in deb} == {"", ".py", ".conf", ".service", ".gz"}
-    source = ROOT / "node_agent/src"
-    modules = {f"/usr/lib/eip-agent/{path.relative_to(source)}" for path in source.rglob("*.py")}
-    assert modules == {name for name in deb if "/eip_agent/" in name}
+    assert {Path(name).suffix for name in deb} == {"", ".pyz", ".conf", ".service", ".gz"}
+
+
+def test_zipapp_contains_every_module_and_no_bytecode(packages: Packages, tmp_path: Path) -> None:
+    read_output("dpkg-deb", "--extract", packages.deb, tmp_path)
+    modules = {
+        str(path.relative_to(source))
+        for source in (ROOT / "node_agent/src", ROOT / "layers/contract/python")
+        for path in source.rglob("*.py")
+    }
+    with zipfile.ZipFile(tmp_path / "usr/lib/eip-agent/eip-agent.pyz") as zipapp:
+        assert set(zipapp.namelist()) == {"__main__.py", *modules}
 
 
 def test_sbom_lists_every_file_of_both_packages(packages: Packages, tmp_path: Path) -> None:

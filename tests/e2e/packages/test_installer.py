@@ -26,23 +26,17 @@ pytestmark = pytest.mark.timeout(600)
 SETTINGS = {"cluster_id": "web", "bus": "bus", "table": "table"}
 SETTING_ARGUMENTS = [f"{name}={value}" for name, value in SETTINGS.items()]
 RESTART = "restart eip-agent.service"
-LIB_DIR, UNINSTALL = "/usr/lib/eip-agent/", "/usr/lib/eip-agent/uninstall"
-OBSOLETE_FILES = (f"{LIB_DIR}eip_agent/gone.py", "/usr/lib/systemd/system/eip-gone.service")
+ZIPAPP, UNINSTALL = "/usr/lib/eip-agent/eip-agent.pyz", "/usr/lib/eip-agent/uninstall"
 # Runs the installer and kills it just before the step whose number is the first argument.
 KILL_SCRIPT = """
 import os, runpy, sys
 remaining = int(sys.argv.pop(1))
 def step(event, arguments):
     global remaining
-    # Count each change as a step, but skip most files in the staging folder to save time.
-    if event in ("os.rename", "os.remove", "subprocess.Popen", "shutil.rmtree", "os.chmod"):
-        name = str(arguments[0])
-        if event == "shutil.rmtree" or "config.py" in name or name.endswith((
-            ".eip-agent.8.gz.new", ".eip-agent.conf.new", "gone.service", "systemctl", "sh"
-        )):
-            remaining -= 1
-            if remaining == 0:
-                os.kill(os.getpid(), 9)
+    if event in ("os.rename", "subprocess.Popen"):
+        remaining -= 1
+        if remaining == 0:
+            os.kill(os.getpid(), 9)
 sys.addaudithook(step)
 del sys.argv[0]
 runpy.run_path(sys.argv[0], run_name="__main__")
@@ -51,13 +45,12 @@ runpy.run_path(sys.argv[0], run_name="__main__")
 
 @pytest.fixture(scope="module")
 def old_installer() -> bytes:
-    """Build an installer for version 0.1.0, with every file changed and two additional files."""
+    """Build an installer for version 0.1.0, with every file changed."""
     build_installer = runpy.run_path(str(ROOT / "node_agent/packaging/layout.py"))[
         "build_installer"
     ]
     current = build_installer.__globals__["collect_files"]()
     files = {name: (content + b"# older\n", mode) for name, (content, mode) in current.items()}
-    files.update({name[1:]: (b"", 0o644) for name in OBSOLETE_FILES})
     with mock.patch.dict(build_installer.__globals__, collect_files=lambda: files):
         return bytes(build_installer("0.1.0"))
 
@@ -103,6 +96,15 @@ def read_agent_files(machine: OverlayContainer) -> dict[str, tuple[bytes, int]]:
     )
     paths = {name: machine.path(name) for name in names}
     return {name: (path.read_bytes(), path.stat().st_mode) for name, path in paths.items()}
+
+
+def run_until_step(machine: OverlayContainer, step: int, file: bytes, *arguments: str) -> bool:
+    """Kill the installer before a rename or a command. Return True if it has finished earlier."""
+    machine.path("/run/killed.sh").write_bytes(file)
+    command = ("/usr/bin/python3", "-BISc", KILL_SCRIPT, str(step), "/run/killed.sh", *arguments)
+    result = machine.run(*command, check=False)
+    assert "Traceback" not in result.stderr
+    return result.returncode == 0
 
 
 def write_fake_program(machine: OverlayContainer, name: str, script: str) -> None:
@@ -224,7 +226,7 @@ def test_downgrade_requires_explicit_option(
     assert_installs(machine, installer.build_installer(SETTINGS))
     assert f"has {__version__}, which is newer than 0.1.0" in assert_refused(machine, old_installer)
     assert_installs(machine, old_installer, "--downgrade")
-    assert read_agent_files(machine).keys() >= set(OBSOLETE_FILES)
+    assert machine.path(ZIPAPP).read_bytes().endswith(b"# older\n")
 
 
 def test_killed_upgrade_leaves_consistent_version_and_can_be_repeated(
@@ -234,39 +236,41 @@ def test_killed_upgrade_leaves_consistent_version_and_can_be_repeated(
     update = installer.build_installer(SETTINGS)
     assert_installs(machine, update)
     new = read_agent_files(machine)
-    machine.path("/run/update").write_bytes(update)
     had_old_version = set()
     for step in count(1):
         assert_installs(machine, old_installer, "--downgrade", "resources=old")
         old = read_agent_files(machine)
         machine.pop_systemctl_calls()
-        killer = (
-            "/usr/bin/python3",
-            "-BISc",
-            KILL_SCRIPT,
-            str(step),
-            "/run/update",
-            "resources=new",
-        )
-        if machine.run(*killer, check=False).returncode == 0:
+        if run_until_step(machine, step, update, "resources=new"):
             break
         current = read_agent_files(machine)
-        folders = [
-            {n: f for n, f in v.items() if n.startswith(LIB_DIR)} for v in (current, old, new)
-        ]
-        assert folders[0] in folders[1:], step
-        had_old_version.add(folders[0] == folders[1])
+        had_old_version.add(current[ZIPAPP] == old[ZIPAPP])
         assert [name for name in new if current.get(name) not in (old[name], new[name])] == [], step
         assert "cluster_id = web" in machine.path(CONFIG).read_text()
         assert_installs(machine, update, "resources=new")
         assert read_agent_files(machine) == new, step
-        assert not any(
-            name.endswith(".new") or ".new/" in name for name in machine.list_written_files()
-        )
+        assert not any(name.endswith(".new") for name in machine.list_written_files())
         assert RESTART in machine.pop_systemctl_calls(), step
     assert had_old_version == {True, False}, (
-        "kills must occur both before and after the folders are swapped"
+        "kills must occur both before and after the zipapp is replaced"
     )
+
+
+def test_killed_first_installation_can_be_uninstalled(machine: OverlayContainer) -> None:
+    machine.fake_systemd()
+    # Like the real systemctl, refuse to disable a unit that does not exist.
+    systemctl = '[ "$1" != disable ] || { shift 2; cd /usr/lib/systemd/system; ls "$@"; }'
+    write_fake_program(machine, "/usr/bin/systemctl", systemctl)
+    file = installer.build_installer(SETTINGS)
+    incomplete_installations = 0
+    for step in count(1):
+        if run_until_step(machine, step, file):
+            break
+        if read_agent_files(machine):
+            incomplete_installations += 1
+            machine.run(UNINSTALL)
+        assert read_agent_files(machine) == {}, step
+    assert incomplete_installations > 1
 
 
 @pytest.mark.parametrize("manager", ["deb", "rpm"])
@@ -279,7 +283,7 @@ def test_package_replaces_installation_without_package(
     install(machine, manager, packages)
     assert f"try-{RESTART}" in machine.pop_systemctl_calls()
     assert "cluster_id = web" in machine.path(CONFIG).read_text()
-    assert not {UNINSTALL, OBSOLETE_FILES[0]} & machine.list_written_files()
+    assert not machine.path(UNINSTALL).exists()
     assert not any(
         content.endswith(b"# older\n") for content, _ in read_agent_files(machine).values()
     )
