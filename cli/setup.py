@@ -1,11 +1,12 @@
-"""Build hooks that add the node agent's installer to the wheel and the source distribution.
+"""Build hooks that add the agent's installer and the contract to the wheel and the sdist.
 
-`eip-arbiter join` copies this installer to the nodes. All package metadata is in pyproject.toml.
+`eip-arbiter join` copies the installer to the nodes. All package metadata is in pyproject.toml.
 """
 
 from __future__ import annotations
 
 import runpy
+import shutil
 from pathlib import Path
 
 from setuptools import setup
@@ -39,22 +40,32 @@ def add_installer(target_dir: Path, version: str) -> None:
     (target_dir / INSTALLER_PATH).write_bytes(content)
 
 
+def add_contract(target_dir: Path) -> None:
+    """Copy `eip_contract` to `target_dir`, unless this is a source distribution, which has it."""
+    if not (PROJECT_DIR / "src/eip_contract").exists():
+        source = PROJECT_DIR.parent / "layers/contract/python/eip_contract"
+        ignore = shutil.ignore_patterns("__pycache__")
+        shutil.copytree(source, target_dir / source.name, ignore=ignore, dirs_exist_ok=True)
+
+
 class BuildWithInstaller(build_py):
     """The setuptools command that collects the files of the wheel."""
 
     def run(self) -> None:
-        """Build the Python modules, then add the agent's installer."""
+        """Build the Python modules, then add the agent's installer and the contract."""
         super().run()
         add_installer(Path(self.build_lib), self.distribution.get_version())
+        add_contract(Path(self.build_lib))
 
 
 class SdistWithInstaller(sdist):
     """The setuptools command that creates the source distribution."""
 
     def make_release_tree(self, base_dir: str, files: list[str]) -> None:
-        """Copy the source files to `base_dir`, then add the agent's installer."""
+        """Copy the source files to `base_dir`, then add the agent's installer and the contract."""
         super().make_release_tree(base_dir, files)
         add_installer(Path(base_dir, "src"), self.distribution.get_version())
+        add_contract(Path(base_dir, "src"))
 
 
 setup(cmdclass={"build_py": BuildWithInstaller, "sdist": SdistWithInstaller})

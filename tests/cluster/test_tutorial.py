@@ -13,12 +13,12 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from tests import ROOT
 from tests.cluster.harness.cluster import Cluster
 from tests.cluster.harness.scenario import scenario
 from tests.e2e.docs.ipv6_steps import add_ipv6
 from tests.e2e.docs.pages import Block, read_blocks
 from tests.e2e.docs.test_readme import SYSTEM_PATH
+from tools.lab import CLI_PATHS
 
 TUTORIAL = "getting-started.md"
 TERMINAL = """
@@ -48,7 +48,7 @@ def run_on_workstation(cluster: Cluster, block: Block, **variables: str) -> str:
     key, secret = aws.credentials("operator")
     environment = {
         "PATH": SYSTEM_PATH,
-        "PYTHONPATH": str(ROOT / "cli/src"),
+        "PYTHONPATH": ":".join(CLI_PATHS),
         "COLUMNS": "120",
         "AWS_PAGER": "",
         "AWS_ENDPOINT_URL": aws.endpoint_url,

@@ -4,8 +4,13 @@ import gc
 import sys
 from pathlib import Path
 
+CLI_PATHS = [
+    str(Path(__file__).parents[2] / path) for path in ("cli/src", "layers/contract/python")
+]
+"""The folders that Python needs in order to run the CLI from a checkout."""
+
 # The emulator gives the nodes the same IAM policy as `eip-arbiter join` does.
-sys.path.append(str(Path(__file__).parents[2] / "cli" / "src"))
+sys.path += CLI_PATHS
 
 # Moto and botocore keep about a million long-lived objects. With the default thresholds, the
 # garbage collector scans them repeatedly, and each scan stalls the AWS emulator.

@@ -10,7 +10,7 @@ import sys
 import uuid
 from dataclasses import dataclass
 
-from tools.lab.deployment import ROOT
+from tools.lab import CLI_PATHS
 from tools.lab.emulator.cloud import AwsEmulator
 
 
@@ -60,7 +60,7 @@ def run_cli_process(aws: AwsEmulator, *arguments: str) -> subprocess.CompletedPr
     key, secret = aws.credentials("operator")
     environment = {
         "PATH": os.environ["PATH"],
-        "PYTHONPATH": str(ROOT / "cli" / "src"),
+        "PYTHONPATH": os.pathsep.join(CLI_PATHS),
         "AWS_ENDPOINT_URL": aws.endpoint_url,
         "AWS_DEFAULT_REGION": aws.region,
         "AWS_ACCESS_KEY_ID": key,

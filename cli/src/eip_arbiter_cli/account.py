@@ -3,11 +3,6 @@
 The commands first plan their changes, then ask for confirmation, and then apply the changes.
 They find the remaining work by reading the EC2 tags and the roles' IAM policies, so an
 interrupted command can be run again.
-
-The arbiter (the control plane) moves a cluster's floating IPs between its nodes, which are EC2
-instances. A floating IP is either an Elastic IP or an overlay IP. An overlay IP is a private
-address outside the VPC's range that route tables direct to one node. The node policy is the stack's
-managed IAM policy that lets the agent on each node communicate with the arbiter.
 """
 
 from __future__ import annotations
@@ -16,11 +11,14 @@ import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache, partial
-from ipaddress import ip_address
 from typing import Any
 
 import click
 from botocore.exceptions import ClientError
+from eip_contract.ec2 import Ec2Object, get_public_ip
+from eip_contract.responses import NodeStatus
+from eip_contract.tags import TAG_CLUSTER, TAG_STACK, get_tags
+from eip_contract.validation import NAME_PATTERN
 
 from eip_arbiter_cli.client import (
     READ_TIMEOUT_SECONDS,
@@ -31,26 +29,6 @@ from eip_arbiter_cli.client import (
 )
 from eip_arbiter_cli.options import Context
 
-TAG_PREFIX = "eip-arbiter:"
-"""The prefix of every tag key that the arbiter reads."""
-TAG_CLUSTER = f"{TAG_PREFIX}cluster"
-"""On an instance, network interface or Elastic IP: the name of its cluster."""
-TAG_STACK = f"{TAG_PREFIX}stack"
-"""On an Elastic IP: the name of the stack that manages the address."""
-TAG_RESOURCE = f"{TAG_PREFIX}resource"
-"""On an Elastic IP: the ID of the Pacemaker resource that it follows."""
-TAG_PRIVATE_IP_INDEX = f"{TAG_PREFIX}private-ip-index"
-"""On an Elastic IP: its number in the cluster, and its default position in `list_private_ips`."""
-TAG_PRIVATE_IP_PREFIX = f"{TAG_PREFIX}private-ip:"
-"""On an instance, followed by a resource ID: the private IP for that resource's Elastic IP."""
-TAG_INTERFACE = f"{TAG_PREFIX}interface"
-"""On an instance: the network interface for floating IPs, if it is not the primary interface."""
-TAG_ROUTES = f"{TAG_PREFIX}routes"
-"""On a route table: permits the arbiter to change the table's routes."""
-TAG_ROUTE_PREFIX = f"{TAG_PREFIX}route:"
-"""On a route table, followed by a route destination: declares an overlay IP."""
-NAME_PATTERN = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,63}\Z")
-"""The cluster names and Pacemaker resource IDs that the arbiter accepts."""
 _STACK_PATTERN = re.compile(r"[A-Za-z][A-Za-z0-9-]{0,127}\Z")
 """The stack names that CloudFormation accepts."""
 _EXISTING_STATES = ["pending", "running", "stopping", "stopped"]
@@ -63,20 +41,12 @@ _IAM_ACTIONS = {
 }
 """The IAM action for each API operation whose action has a different name."""
 
-Ec2Object = Mapping[str, Any]
-"""An instance, network interface, Elastic IP or route table from an EC2 Describe response."""
-
 
 class PreconditionError(CommandError):
     """A check found a problem that prevents the command from making its changes."""
 
     def __init__(self, message: str) -> None:
         super().__init__(message, ExitCode.REFUSED)
-
-
-def get_tags(item: Ec2Object) -> dict[str, str]:
-    """Return the tag values of an EC2 object by key. Network interfaces list tags in `TagSet`."""
-    return {tag["Key"]: tag.get("Value", "") for tag in item.get("Tags", item.get("TagSet", []))}
 
 
 def validate_tag(label: str, key: str, value: str, pattern: re.Pattern[str] = NAME_PATTERN) -> str:
@@ -112,33 +82,6 @@ def index_interfaces(instance: Ec2Object) -> dict[int, Ec2Object]:
     interfaces = instance["NetworkInterfaces"]
     by_card = sorted(interfaces, key=lambda item: item["Attachment"].get("NetworkCardIndex", 0))
     return {item["Attachment"]["DeviceIndex"]: item for item in reversed(by_card)}
-
-
-def list_private_ips(interface: Ec2Object) -> list[str]:
-    """Return an interface's primary private IP, then its secondary IPs in ascending order.
-
-    The list is empty for an IPv6-only interface.
-    """
-    primary = interface.get("PrivateIpAddress")
-    ips = {item["PrivateIpAddress"] for item in interface.get("PrivateIpAddresses", [])}
-    return [primary, *sorted(ips - {primary}, key=ip_address)] if primary else []
-
-
-def parse_route_tags(table: Ec2Object) -> dict[str, dict[str, str]]:
-    """Return the settings of each overlay IP that a route table's tags declare, by destination.
-
-    For example, the tag `eip-arbiter:route:10.99.0.10/32` with the value "web resource=vip" yields
-    {"10.99.0.10/32": {"cluster": "web", "resource": "vip"}}. The result is not validated, because
-    an invalid tag of another cluster must not stop the command.
-    """
-    overlay_ips = {}
-    for key, value in get_tags(table).items():
-        if key.startswith(TAG_ROUTE_PREFIX) and value.split():
-            cluster, *options = value.split()
-            # `[::2]` turns ("key", "=", "value") into ("key", "value").
-            settings = dict(option.partition("=")[::2] for option in options)
-            overlay_ips[key.removeprefix(TAG_ROUTE_PREFIX)] = {**settings, "cluster": cluster}
-    return overlay_ips
 
 
 @dataclass
@@ -178,7 +121,7 @@ class Account:
         return f"--region {self.control_plane.region_name}"
 
     @property
-    def members(self) -> dict[str, Any]:
+    def members(self) -> dict[str, NodeStatus]:
         """Return the nodes in the arbiter's status, by instance ID."""
         return {member["instance"]: member for member in self.status["nodes"]}
 
@@ -246,7 +189,7 @@ class Account:
     def find_elastic_ips(self) -> dict[str, Ec2Object]:
         """Return the region's Elastic IPs by public IP, or by carrier IP in a Wavelength Zone."""
         items = self.describe("addresses", "Addresses", {})
-        return {ip: item for item in items if (ip := item.get("PublicIp") or item.get("CarrierIp"))}
+        return {ip: item for item in items if (ip := get_public_ip(item))}
 
     def find_route_tables(self, nodes: Sequence[Ec2Object]) -> list[Ec2Object]:
         """Return all route tables in the nodes' VPCs, or in the region if `nodes` is empty."""

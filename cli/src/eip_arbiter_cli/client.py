@@ -1,9 +1,6 @@
 """The client for the control plane, and the CLI's errors, exit codes and configuration file.
 
-The control plane, also called the arbiter, is a CloudFormation stack. `ControlPlane` finds that
-stack and invokes its API Lambda function. A request names an action, such as "status", and every
-response has an `outcome` and a `message`. A failover request asks the arbiter to move a service and
-its floating IP to another node, and stays pending until it completes, fails or is canceled.
+`ControlPlane` finds the stack and invokes its API Lambda function.
 
 Expected failures are raised as `CommandError`, which carries a message and an exit code.
 """
@@ -25,14 +22,19 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from functools import cached_property
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal, cast, overload
 
 from botocore import exceptions
 from botocore.config import Config
+from eip_contract import responses
+from eip_contract.responses import RefusalCode
 
 from eip_arbiter_cli.credentials import CredentialsError, Session
 
 logger = logging.getLogger("eip_arbiter_cli")
+
+MoveAction = Literal["failover", "switchover", "cancel"]
+_Administration = Literal["silence", "remove-node", "leave"]
 
 DEFAULT_STACK = "eip-arbiter"
 """The stack name to try first if the user does not specify a stack."""
@@ -263,7 +265,19 @@ class ControlPlane:
             problem = f"several EIP Arbiter stacks. Specify one with --stack: {names}"
         raise CommandError(f"{self.region_name} has {problem}", ExitCode.USAGE)
 
-    def send(self, action: str, **fields: Any) -> dict[str, Any]:
+    @overload
+    def send(self, action: Literal["list"], **fields: Any) -> responses.ListResponse: ...
+    @overload
+    def send(self, action: Literal["status"], **fields: Any) -> responses.StatusResponse: ...
+    @overload
+    def send(self, action: Literal["history"], **fields: Any) -> responses.HistoryResponse: ...
+    @overload
+    def send(self, action: Literal["doctor"], **fields: Any) -> responses.DoctorResponse: ...
+    @overload
+    def send(self, action: MoveAction, **fields: Any) -> responses.MoveResponse: ...
+    @overload
+    def send(self, action: _Administration, **fields: Any) -> responses.AdministrationResponse: ...
+    def send(self, action: str, **fields: Any) -> responses.Response:
         """Send a request to the API function and return the response.
 
         Fields whose value is None are omitted. If the request has a `request_id` and the response
@@ -281,22 +295,22 @@ class ControlPlane:
         message = str(response.get("message", response))
         if response.get("outcome") == "refused":
             code = response.get("reason_code")
-            if code == "force_required":
+            if code == RefusalCode.FORCE_REQUIRED:
                 raise ForceRequiredError(response["reason"], "Use --force to try anyway.")
-            if code == "dry_run_inconclusive":
+            if code == RefusalCode.DRY_RUN_INCONCLUSIVE:
                 hint = "Nothing was changed. Try again, or use --force."
                 raise ForceRequiredError(response["reason"], hint)
-            if code == "active_node_unhealthy":
+            if code == RefusalCode.ACTIVE_NODE_UNHEALTHY:
                 message = f"{response['reason']}. Run the same command with `failover` instead."
                 raise CommandError(message, ExitCode.REFUSED)
-            if code == "unknown_cluster":
+            if code == RefusalCode.UNKNOWN_CLUSTER:
                 message = self._explain_unknown_cluster(fields["cluster"])
                 raise UnknownClusterError(message, ExitCode.REFUSED)
             raise CommandError(message, ExitCode.REFUSED)
         return response
 
-    def _invoke_with_retries(self, action: str, fields: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the response to a request. Raise `AwsFailureError` if Lambda or DynamoDB fails."""
+    def _invoke_with_retries(self, action: str, fields: Mapping[str, Any]) -> responses.Refusal:
+        """Return the response, which might be a refusal, or raise `AwsFailureError`."""
         max_attempts = _MAX_ATTEMPTS if "request_id" in fields else 1
         for attempts_left in reversed(range(max_attempts)):
             response = self._invoke(action, {"action": action, **fields})
@@ -305,7 +319,7 @@ class ControlPlane:
             if not attempts_left:
                 raise AwsFailureError(response["message"], ExitCode.UNKNOWN)
             time.sleep(_RETRY_DELAY_SECONDS)
-        if response.get("reason_code") == "unavailable":
+        if response.get("reason_code") == RefusalCode.UNAVAILABLE:
             # This response does not show whether an earlier attempt was applied.
             was_retried = attempts_left < max_attempts - 1
             exit_code = ExitCode.UNKNOWN if was_retried else ExitCode.UNREACHABLE
@@ -334,12 +348,13 @@ class ControlPlane:
             raise CommandError(message, ExitCode.USAGE)
         return names[zone]
 
-    def find_status(self, cluster: str) -> dict[str, Any]:
-        """Return a cluster's `status` response. An unknown cluster has no nodes or addresses."""
+    def find_status(self, cluster: str) -> responses.StatusResponse:
+        """Return a cluster's `status` response. For an unknown cluster, return only its lists."""
         try:
             return self.send("status", cluster=cluster)
         except UnknownClusterError:
-            return {"nodes": [], "instances": [], "addresses": []}
+            empty: object = {"problems": [], "nodes": [], "instances": [], "addresses": []}
+            return cast("responses.StatusResponse", empty)
 
     def _explain_unknown_cluster(self, cluster: str) -> str:
         """Return the error message for a mistyped name, or for a cluster that has just joined.
@@ -356,7 +371,7 @@ class ControlPlane:
             return message
         return f"{message} Known clusters: {names}" if names else message
 
-    def _invoke(self, action: str, payload: Mapping[str, Any]) -> dict[str, Any]:
+    def _invoke(self, action: str, payload: Mapping[str, Any]) -> responses.Refusal:
         """Invoke the API function with the payload and return the decoded JSON response.
 
         If IAM denies a read-only action, this and later reads go to the read-only function. An
@@ -378,7 +393,7 @@ class ControlPlane:
 
     def _invoke_function(
         self, function: str, action: str, payload: Mapping[str, Any]
-    ) -> dict[str, Any]:
+    ) -> responses.Refusal:
         """Invoke the named function once. See `_invoke` for the result and the errors."""
         client = self._lambda_client
         # Choose the exit code for a failed invocation. An action that changes a cluster might have
@@ -397,10 +412,10 @@ class ControlPlane:
             raise AwsFailureError(
                 f"Function {function} failed: {details}. Run: {command}", exit_code
             )
-        return body
+        return cast("responses.Refusal", body)
 
 
-def format_cluster_names(response: Mapping[str, Any]) -> str:
+def format_cluster_names(response: responses.ListResponse) -> str:
     """Return the cluster names in a `list` response, such as "shop, web and 3 more".
 
     Return "" if the response has no clusters.
@@ -448,8 +463,9 @@ def translate_aws_errors(no_response_code: ExitCode = ExitCode.UNREACHABLE) -> I
 def _convert_client_error(error: exceptions.ClientError) -> CommandError:
     """Return the CommandError for an error response from AWS."""
     code, details = error.response["Error"]["Code"], error.response["Error"].get("Message", "")
-    # CloudFormation has no error code for a missing stack, so only its message identifies the case.
-    if code == "ValidationError" and "does not exist" in details:
+    # CloudFormation has no specific code for a missing stack. The only parameter of this call is
+    # the stack's name, and no stack exists under an invalid name either.
+    if code == "ValidationError" and error.operation_name == "DescribeStacks":
         return StackNotFoundError(details, ExitCode.USAGE)
     if code in {"AccessDenied", "AccessDeniedException"}:
         message = (

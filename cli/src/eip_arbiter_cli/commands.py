@@ -1,12 +1,7 @@
 """The commands of `eip-arbiter`, except for `join`, `leave` and `remove-node` (onboarding.py).
 
-Each command sends requests to the arbiter (the control plane's API function) and prints the
-response. Click shows the docstring of each command as its help text. The commands that need many
-requests are implemented in `moves`.
-
-An address is a floating IP, and its active node is the node that currently has the address. A
-failover request asks Pacemaker to move a service and its address to a target node. The request
-stays pending until it completes, fails, expires or is canceled.
+Each command sends requests to the arbiter and prints the response. Click shows the docstring of
+each command as its help text. The commands that need many requests are implemented in `moves`.
 """
 
 from __future__ import annotations
@@ -15,11 +10,11 @@ import re
 import sys
 import time
 from collections.abc import Callable
-from functools import partial
 from typing import Any
 
 import click
 from click.shell_completion import get_completion_class
+from eip_contract.responses import Response
 from rich.console import RenderableType
 from rich.live import Live
 
@@ -28,7 +23,6 @@ from eip_arbiter_cli.client import CommandError, ExitCode, get_operator_name
 from eip_arbiter_cli.moves import run_failover, select_address
 from eip_arbiter_cli.network import add_client_path
 from eip_arbiter_cli.options import Context, global_options_and_context
-from eip_arbiter_cli.output import Json
 
 _DEFAULT_TIMEOUT_SECONDS = 620
 """Slightly longer than a failover request can stay pending, so that the CLI sees its outcome."""
@@ -45,7 +39,7 @@ _EXIT_CODE_HELP = "\n".join(
 )
 """The table of exit codes at the end of --help."""
 
-Query = Callable[[], tuple[Json, RenderableType, ExitCode]]
+Query = Callable[[], tuple[Response, RenderableType, ExitCode]]
 """A function that queries the arbiter and returns the response, its rendering and an exit code."""
 
 _watch_option = click.option("--watch", is_flag=True, help="Refresh every two seconds.")
@@ -116,7 +110,7 @@ def list_clusters(context: Context, /, watch: bool, **filters: Any) -> ExitCode:
     filters["zone"] = context.control_plane.resolve_zone(filters["zone"] or "")
     request = {name: value for name, value in filters.items() if value}
 
-    def query() -> tuple[Json, RenderableType, ExitCode]:
+    def query() -> tuple[Response, RenderableType, ExitCode]:
         response = context.control_plane.send("list", **request)
         states = {cluster["state"] for cluster in response["clusters"]}
         if not (states or response["totals"]):
@@ -143,7 +137,7 @@ def status(context: Context, cluster: str | None, watch: bool, verbose: bool) ->
     """
     cluster = context.resolve_cluster(cluster)
 
-    def query() -> tuple[Json, RenderableType, ExitCode]:
+    def query() -> tuple[Response, RenderableType, ExitCode]:
         response = context.control_plane.send("status", cluster=cluster)
         exit_code = ExitCode.OK if response["state"] in _OK_STATES else ExitCode.PROBLEMS
         return response, output.render_status(response, verbose=verbose), exit_code
@@ -191,11 +185,12 @@ def history(
       eip-arbiter history web --limit 50
     """
     cluster = context.resolve_cluster(cluster)
-    read_page = partial(context.control_plane.send, "history", cluster=cluster)
+    send = context.control_plane.send
     limit = sys.maxsize if show_all else limit
-    response = read_page(limit=min(limit, _HISTORY_PAGE_SIZE))
+    response = send("history", cluster=cluster, limit=min(limit, _HISTORY_PAGE_SIZE))
     while response.get("next_token") and (missing := limit - len(response["entries"])):
-        page = read_page(limit=min(missing, _HISTORY_PAGE_SIZE), next_token=response["next_token"])
+        page_size = min(missing, _HISTORY_PAGE_SIZE)
+        page = send("history", cluster=cluster, limit=page_size, next_token=response["next_token"])
         response["entries"] += page["entries"]
         response["next_token"] = page["next_token"]
     context.print_result(response, output.render_history(response, verbose=verbose))
@@ -291,7 +286,8 @@ def cancel(context: Context, /, cluster: str | None, yes: bool, **fields: Any) -
     # Another operator might replace the request while the prompt is open. Send the ID that the
     # prompt showed (unless the user passed --request), so that the newer request is not canceled.
     fields |= {"resource": address["resource"], "request": fields["request"] or pending["id"]}
-    _send_change(context, "cancel", cluster, **fields)
+    fields |= {"cluster": cluster, "by": get_operator_name()}
+    context.print_result(context.control_plane.send("cancel", **fields))
 
 
 # Maintenance and setup commands
@@ -302,12 +298,6 @@ def _parse_minutes(duration: str) -> int:
     if not (match := re.fullmatch(r"([0-9]+)([mhd])", duration)):
         raise CommandError("--for requires a duration such as 30m, 2h or 7d", ExitCode.USAGE)
     return int(match[1]) * _MINUTES_PER_UNIT[match[2]]
-
-
-def _send_change(context: Context, action: str, cluster: str, **fields: Any) -> None:
-    """Send a request that changes a cluster, with the operator's name, and print the response."""
-    response = context.control_plane.send(action, cluster=cluster, by=get_operator_name(), **fields)
-    context.print_result(response)
 
 
 @cli.command()
@@ -334,7 +324,8 @@ def silence(context: Context, /, key: str, duration: str | None, **fields: Any) 
         fields["minutes"] = _parse_minutes(duration or "1d")
     # A problem's key starts with the name of its cluster.
     cluster = key.partition("/")[0]
-    _send_change(context, "silence", cluster, problem=None if key == cluster else key, **fields)
+    fields |= {"by": get_operator_name(), "problem": None if key == cluster else key}
+    context.print_result(context.control_plane.send("silence", cluster=cluster, **fields))
 
 
 cli.add_command(onboarding.remove_node)

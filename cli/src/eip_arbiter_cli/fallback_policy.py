@@ -1,6 +1,6 @@
 """The IAM policy of a cluster's fallback.
 
-This module needs only the standard library, because the demo uses it without the CLI's packages.
+This module must not import boto3, Click or Rich, because the demo uses it without those packages.
 """
 
 from __future__ import annotations
@@ -8,9 +8,8 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Any
 
-TAG_INSTANCE_ARN = "eip-arbiter:instance-arn"
-"""On an instance and its network interface: the ARN of the instance, which IAM compares with the
-caller's."""
+from eip_contract.tags import TAG_CLUSTER, TAG_INSTANCE_ARN
+
 POLICY_PREFIX = "eip-arbiter-fallback-"
 """The start of the name of every cluster's fallback policy."""
 
@@ -35,7 +34,7 @@ def build_policy(
     reads = ["ec2:DescribeAddresses", "ec2:DescribeInstances", "ec2:DescribeRouteTables"]
     statements: list[dict[str, Any]] = [{"Effect": "Allow", "Action": reads, "Resource": "*"}]
     if allocation_ids:
-        in_cluster = {"aws:ResourceTag/eip-arbiter:cluster": cluster}
+        in_cluster = {f"aws:ResourceTag/{TAG_CLUSTER}": cluster}
         is_caller = {f"aws:ResourceTag/{TAG_INSTANCE_ARN}": "${ec2:SourceInstanceARN}"}
         # EC2 authorizes the address and the target separately. The IDs keep a new tag from adding
         # an address, and the tag ends the permission when an address leaves the cluster.

@@ -1,7 +1,6 @@
 """Builds the node agent's installer and delivers it to the nodes, for the `join` command.
 
-The agent is the daemon that runs on each node (an EC2 instance). Its installer is a single file
-that contains the agent in the same version as this CLI. There are three delivery methods:
+There are three delivery methods:
 
 - The CLI uploads the installer to S3, and Systems Manager downloads and runs it on each node.
 - The CLI uploads the installer to S3, and prints a command for the user to paste on each node.
@@ -21,14 +20,11 @@ from pathlib import Path
 from typing import Any
 
 import click
+from eip_contract.ec2 import Ec2Object
+from eip_contract.tags import TAG_PREFIX
 
 from eip_arbiter_cli import __version__
-from eip_arbiter_cli.account import (
-    TAG_PREFIX,
-    Account,
-    Ec2Object,
-    format_instance,
-)
+from eip_arbiter_cli.account import Account, format_instance
 from eip_arbiter_cli.client import AccessDeniedError, CommandError, ExitCode, translate_aws_errors
 
 URL_EXPIRY_SECONDS = 3600
@@ -143,7 +139,7 @@ class InstallerBucket:
 
     def upload(self, file_name: str, content: bytes) -> str:
         """Upload a file that expires after one day, and return a presigned URL to download it."""
-        # `Delivery.plan` checked the bucket before the confirmation prompt, but the bucket might
+        # `AgentDeployment.plan` checked the bucket before the confirmation prompt, but it might
         # have been created since then. Check again instead of relying on CreateBucket to fail: in
         # us-east-1, that call succeeds for an existing bucket and resets the bucket's ACL.
         if not self.verify_ownership():
@@ -211,7 +207,7 @@ class InstallerBucket:
 
 
 @dataclass
-class Delivery:
+class AgentDeployment:
     """Delivers the installer to the nodes of a cluster. Call `plan` first, and then `deliver`.
 
     Attributes:

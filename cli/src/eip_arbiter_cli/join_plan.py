@@ -7,12 +7,15 @@ from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from ipaddress import ip_interface, ip_network
+from ipaddress import ip_interface
 from itertools import count, product
-from typing import Any
 
-from eip_arbiter_cli.account import (
+from eip_contract.ec2 import DESTINATION_KEYS, Ec2Object, find_vpc_block, list_private_ips
+from eip_contract.responses import AddressStatus
+from eip_contract.tags import (
+    DEFAULT_RESOURCE,
     TAG_CLUSTER,
+    TAG_INSTANCE_ARN,
     TAG_INTERFACE,
     TAG_PRIVATE_IP_INDEX,
     TAG_PRIVATE_IP_PREFIX,
@@ -20,37 +23,35 @@ from eip_arbiter_cli.account import (
     TAG_ROUTE_PREFIX,
     TAG_ROUTES,
     TAG_STACK,
+    RouteDeclaration,
+    get_tags,
+    read_private_ip_index,
+    read_route_declarations,
+)
+
+from eip_arbiter_cli.account import (
     Account,
-    Ec2Object,
     PreconditionError,
     format_instance,
-    get_tags,
     index_interfaces,
-    list_private_ips,
-    parse_route_tags,
     validate_tag,
 )
 from eip_arbiter_cli.client import AccessDeniedError, CommandError, ExitCode
-from eip_arbiter_cli.fallback import FallbackPlanner
-from eip_arbiter_cli.fallback_policy import TAG_INSTANCE_ARN
+from eip_arbiter_cli.fallback_plan import FallbackPlanner
 from eip_arbiter_cli.network import check_aws_access, check_client_path, check_ec2_access
 from eip_arbiter_cli.private_ips import (
     advise_assigning,
     advise_tagging,
-    choose_private_ips,
     could_move_private_ip,
+    propose_private_ips,
 )
 
 _DESTINATION_PATTERN = re.compile(r"(pl-[0-9a-f]+|[0-9A-Fa-f.:/]+)\Z")
 """The characters of a route destination. `ip_network` alone accepts any text as an IPv6 scope."""
 _ROUTE_OPTION_PATTERN = re.compile(r"(cluster|resource|stack)=[A-Za-z0-9._-]*\Z")
-"""One of the settings that `parse_route_tags` returns, as NAME=VALUE."""
+"""One of the options of a `RouteDeclaration`, as NAME=VALUE."""
 _IPV4_PATTERN = re.compile(r"[0-9]{1,3}(\.[0-9]{1,3}){3}\Z")
 """The form of a private IP in a tag."""
-_CIDR_KEYS = ("DestinationCidrBlock", "DestinationIpv6CidrBlock")
-"""The fields in which an EC2 route has its destination, if the destination is a CIDR block."""
-_DESTINATION_KEYS = (*_CIDR_KEYS, "DestinationPrefixListId")
-"""All fields in which an EC2 route can have its destination."""
 _SEVERAL_ADDRESSES_HINT = "See 'Several addresses' in docs/network.md."
 """The remediation for nodes that have too few private IPs for their Elastic IPs."""
 _SUPPORTED_ADDRESSES = (
@@ -75,7 +76,7 @@ def check_addresses(
         return
     nodes = account.find_instances_by_id({*account.members, *instance_ids})
     for table, destination in product(account.find_route_tables(nodes), destinations):
-        if block := _find_vpc_block(destination, table):
+        if block := find_vpc_block(destination, table):
             raise PreconditionError(
                 "A private IP of the VPC, such as a secondary private IP, is not supported: "
                 f"{destination.partition('/')[0]} is in the range {block} of {table['VpcId']}. "
@@ -235,9 +236,9 @@ class JoinPlanner:
         for ip, address in self.elastic_ips.items():
             if (tags := get_tags(address)).get(TAG_CLUSTER) == account.cluster:
                 account.check_stack(ip, tags.get(TAG_STACK))
-                self.resources[ip] = validate_tag(ip, TAG_RESOURCE, tags.get(TAG_RESOURCE) or "eip")
-                index = tags.get(TAG_PRIVATE_IP_INDEX, "")
-                self.private_ip_indexes[ip] = int(index) if index.isdecimal() else 0
+                resource = tags.get(TAG_RESOURCE) or DEFAULT_RESOURCE
+                self.resources[ip] = validate_tag(ip, TAG_RESOURCE, resource)
+                self.private_ip_indexes[ip] = read_private_ip_index(address)
 
     def _load_overlay_ips(self, *, is_optional: bool = False) -> None:
         """Read the route tables, and record the overlay IPs that they declare for the cluster.
@@ -251,14 +252,16 @@ class JoinPlanner:
             if not is_optional:
                 raise
         for table in self.route_tables:
-            for destination, settings in parse_route_tags(table).items():
-                if settings["cluster"] == account.cluster:
+            for destination, (cluster, settings) in read_route_declarations(table).items():
+                if cluster == account.cluster:
                     validate = partial(validate_tag, table["RouteTableId"], f"{TAG_ROUTE_PREFIX}*")
                     overlay_ip = _parse_destination(validate(destination, _DESTINATION_PATTERN))
                     for name, value in settings.items():
                         validate(f"{name}={value}", _ROUTE_OPTION_PATTERN)
                     account.check_stack(overlay_ip, settings.get("stack"))
-                    self.resources[overlay_ip] = validate(settings.get("resource") or "eip")
+                    self.resources[overlay_ip] = validate(
+                        settings.get("resource") or DEFAULT_RESOURCE
+                    )
                     self.overlay_tables.add(table["RouteTableId"])
 
     def _load_registered_addresses(self, requested: Collection[str]) -> None:
@@ -275,8 +278,8 @@ class JoinPlanner:
         for key, address in registered.items():
             self.resources[key] = address["resource"]
             if key in self.elastic_ips:
-                self.private_ip_indexes[key] = address["private_ip_index"]
-            elif not any(key in parse_route_tags(table) for table in self.route_tables):
+                self.private_ip_indexes[key] = address["private_ip_index"] or 0
+            elif not any(key in read_route_declarations(table) for table in self.route_tables):
                 # The overlay IP has lost its tags, or another account owns them.
                 self.overlay_tables.update(self._find_targets(key))
 
@@ -344,7 +347,7 @@ class JoinPlanner:
             table["RouteTableId"]: route.get("NetworkInterfaceId") or "a gateway"
             for table in self.route_tables
             for route in table.get("Routes", [])
-            if address in (route.get(key) for key in _DESTINATION_KEYS)
+            if address in (route.get(key) for key in DESTINATION_KEYS)
         }
 
     def _plan_nodes(self, addresses: set[str]) -> None:
@@ -373,7 +376,8 @@ class JoinPlanner:
             tags = get_tags(node)
             devices = index_interfaces(node)
             interface = by_id.get(tags.get(TAG_INTERFACE, ""))
-            registered_id = self.account.members.get(node["InstanceId"], {}).get("interface", "")
+            member = self.account.members.get(node["InstanceId"])
+            registered_id = member["interface"] if member else ""
             if interface is None and by_id.get(registered_id) is not devices.get(0):
                 interface = by_id.get(registered_id)
             if interface not in node["NetworkInterfaces"]:
@@ -423,8 +427,8 @@ class JoinPlanner:
         """Raise PreconditionError if the cluster cannot use the address.
 
         `cluster` and `stack` come from the address's tags, and must not name another cluster or
-        stack. Each is None if the tags lack that value. An address that is new to the cluster must
-        be unused, or point to exactly one node.
+        stack. Each is None if the tags lack that value, and `cluster` can also be "". An address
+        that is new to the cluster must be unused, or point to exactly one node.
         """
         check_cluster(self.account, address, cluster)
         self.account.check_stack(address, stack)
@@ -475,7 +479,7 @@ class JoinPlanner:
         # Index 0 is the default, so it needs a tag only to overwrite an old value.
         if self.private_ip_indexes[ip] or TAG_PRIVATE_IP_INDEX in tags:
             desired[TAG_PRIVATE_IP_INDEX] = str(self.private_ip_indexes[ip])
-        resource = resource or self.resources.get(ip) or tags.get(TAG_RESOURCE) or "eip"
+        resource = resource or self.resources.get(ip) or tags.get(TAG_RESOURCE) or DEFAULT_RESOURCE
         desired[TAG_RESOURCE] = self.resources[ip] = validate_tag(ip, TAG_RESOURCE, resource)
         desired[TAG_STACK] = self.account.control_plane.stack_name
         self._plan_tags(f"the Elastic IP {ip}", {address["AllocationId"]: tags}, desired)
@@ -498,11 +502,11 @@ class JoinPlanner:
         if unknown := [table_id for table_id in table_ids if table_id not in tables]:
             problem = f"{unknown[0]} is not a route table in the nodes' VPC"
             raise PreconditionError(f"{problem}. Available tables: {', '.join(tables)}")
-        # The settings in each route table's existing tag for this overlay IP, by table ID.
+        # Each route table's existing tag for this overlay IP, by table ID.
         declarations = {
-            table_id: settings
+            table_id: declaration
             for table_id, table in tables.items()
-            if (settings := parse_route_tags(table).get(destination))
+            if (declaration := read_route_declarations(table).get(destination))
         }
         selected = sorted({*table_ids, *declarations, *self._find_targets(destination)})
         if not selected:
@@ -518,14 +522,14 @@ class JoinPlanner:
                 "Overlay IPs are not enabled in the stack. Deploy it again with "
                 "EnableOverlayIps=true. Run: sam build && sam deploy --guided"
             )
-        current: dict[str, str] = next(iter(declarations.values()), {})
-        # If no table declares the address yet, `current` is empty. The check must still run once,
-        # because it also verifies where the address's existing routes point.
-        for declaration in declarations.values() or [current]:
-            self._check_available(destination, declaration.get("cluster"), declaration.get("stack"))
+        # If no table declares the address yet, the check must still run once, because it also
+        # verifies where the address's existing routes point.
+        existing = [*declarations.values()] or [RouteDeclaration("", {})]
+        for cluster, options in existing:
+            self._check_available(destination, cluster, options.get("stack"))
         self.overlay_tables.update(selected)
         self.resources[destination] = resource or self.resources.get(destination, "vip")
-        updated = current | {
+        updated = existing[0].options | {
             "resource": self.resources[destination],
             "stack": control_plane.stack_name,
         }
@@ -569,7 +573,8 @@ class JoinPlanner:
         self, node: Ec2Object, old_resources: Mapping[str, str]
     ) -> dict[str, str]:
         """Return the private IPs in a node's tags or else in the arbiter's state, by Elastic IP."""
-        stored = self.account.members.get(node["InstanceId"], {}).get("private_ips", {})
+        member = self.account.members.get(node["InstanceId"])
+        stored = member["private_ips"] if member else {}
         assigned = list_private_ips(self.interfaces[node["InstanceId"]])
         recorded = {}
         for ip, index in self.private_ip_indexes.items():
@@ -594,7 +599,7 @@ class JoinPlanner:
         name, instance_id = format_instance(node), node["InstanceId"]
         interface = self.interfaces[instance_id]
         assigned = list_private_ips(interface)
-        chosen, ambiguous = choose_private_ips(
+        chosen, ambiguous = propose_private_ips(
             interface,
             self.interfaces.values(),
             self.elastic_ips,
@@ -661,7 +666,7 @@ class JoinPlanner:
         path_warnings = check_client_path(
             self.account, self.nodes, self.interfaces, has_elastic_ip=bool(self.private_ip_indexes)
         )
-        self.warnings += [warning.message for warning in path_warnings]
+        self.warnings += [warning["message"] for warning in path_warnings]
         name_filter = {"zone-name": zone_names}
         zones = self.account.describe("availability_zones", "AvailabilityZones", name_filter)
         border_groups = {zone["ZoneName"]: zone.get("NetworkBorderGroup") for zone in zones}
@@ -676,7 +681,7 @@ class JoinPlanner:
                     raise PreconditionError(f"{ip} cannot move to {name}. {hint}")
 
 
-def index_registered_addresses(account: Account) -> dict[str, Any]:
+def index_registered_addresses(account: Account) -> dict[str, AddressStatus]:
     """Return the addresses in the arbiter's status, by public IP or by route destination."""
     addresses = {}
     for item in account.status["addresses"]:
@@ -700,16 +705,3 @@ def _parse_destination(address: str) -> str:
         elif parsed.network.num_addresses == 1:
             return str(parsed.network)
     raise PreconditionError(f"{problem}. {_SUPPORTED_ADDRESSES}")
-
-
-def _find_vpc_block(destination: str, table: Ec2Object) -> str:
-    """Return the VPC's CIDR block that contains a route destination, or "" if there is none.
-
-    The blocks are read from the table's local routes. A prefix list ID is not checked.
-    """
-    if destination.startswith("pl-"):
-        return ""
-    local_routes = [item for item in table.get("Routes", []) if item.get("GatewayId") == "local"]
-    blocks = [route[key] for route in local_routes for key in _CIDR_KEYS if route.get(key)]
-    # Index 0 of the network is the overlay IP itself, because the network has only one address.
-    return next((block for block in blocks if ip_network(destination)[0] in ip_network(block)), "")

@@ -5,15 +5,17 @@ from __future__ import annotations
 import contextlib
 import time
 import uuid
+from collections.abc import Mapping
 from typing import Any
 
 import click
+from eip_contract.responses import AddressStatus, MoveResponse, StatusResponse
 from rich.segment import Segment, Segments
 
 from eip_arbiter_cli import client, output
 from eip_arbiter_cli.client import CommandError, ControlPlane, ExitCode, get_operator_name
 from eip_arbiter_cli.options import Context
-from eip_arbiter_cli.output import Json, print_notice
+from eip_arbiter_cli.output import print_notice
 from eip_arbiter_cli.probe import Probe
 
 _SETTLE_TIMEOUT_SECONDS = 40.0
@@ -36,7 +38,9 @@ _EXIT_CODES = {"moved": ExitCode.OK, "ended": ExitCode.PROBLEMS, "accepted": Exi
 """The exit code for each outcome of a move. "ended" means failed, and "accepted" means pending."""
 
 
-def run_failover(context: Context, action: str, arguments: Json) -> ExitCode:
+def run_failover(
+    context: Context, action: client.MoveAction, arguments: Mapping[str, Any]
+) -> ExitCode:
     """Confirm and submit a failover request, then print its progress until it ends or times out.
 
     Args:
@@ -48,12 +52,13 @@ def run_failover(context: Context, action: str, arguments: Json) -> ExitCode:
     started_at = time.monotonic()
     timeout = arguments["timeout"] if arguments["wait"] else 0
     if probe:
-        response = _submit_and_probe(context, request, timeout, probe)
+        response, probe_result = _submit_and_probe(context, request, timeout, probe)
+        # Rich does not wrap a Segment, so the user can copy the command in a probe's result.
+        view = Segments([Segment(f"{response['message']}\n")])
+        context.print_result({**response, "probe": probe_result}, view)
     else:
         response = _submit_and_wait(context, action, request, timeout)
-    # Rich does not wrap a Segment, so the user can copy the command in a probe's result.
-    view = Segments([Segment(f"{response['message']}\n")]) if probe else None
-    context.print_result(response, view)
+        context.print_result(response)
     if response["outcome"] == "accepted":
         return ExitCode.TIMEOUT if arguments["wait"] else ExitCode.OK
     if response["outcome"] == "moved":
@@ -72,12 +77,14 @@ def run_failover(context: Context, action: str, arguments: Json) -> ExitCode:
                     "Check its failures, location constraints and stickiness."
                 )
                 return ExitCode.PROBLEMS
-    if probe and not response["probe"]["reachable"]:
+    if probe and not probe_result["reachable"]:
         return ExitCode.PROBLEMS
     return _EXIT_CODES[response["outcome"]]
 
 
-def _submit_and_wait(context: Context, action: str, request: Json, timeout: float) -> Json:
+def _submit_and_wait(
+    context: Context, action: client.MoveAction, request: Mapping[str, Any], timeout: float
+) -> MoveResponse:
     """Submit a request, print its progress for up to `timeout` seconds, and return the response."""
     context.request_id = f"{action}-{uuid.uuid4().hex[:12]}"
     request = {**request, "request_id": context.request_id}
@@ -110,10 +117,12 @@ def _submit_and_wait(context: Context, action: str, request: Json, timeout: floa
     return response
 
 
-def _submit_and_probe(context: Context, request: Json, timeout: float, probe: Probe) -> Json:
-    """Run a switchover while probing, and return the response with the additional field `probe`.
+def _submit_and_probe(
+    context: Context, request: Mapping[str, Any], timeout: float, probe: Probe
+) -> tuple[MoveResponse, dict[str, Any]]:
+    """Run a switchover while probing, and return the response and the probe's result.
 
-    That field has the result of `Probe.summarize`, and two more fields. `reachable` is None if the
+    The result has the fields of `Probe.summarize`, and two more fields. `reachable` is None if the
     request is still pending. `undo_command` is None unless the service has moved.
     """
     is_reachable = undo_command = None
@@ -145,10 +154,12 @@ def _submit_and_probe(context: Context, request: Json, timeout: float, probe: Pr
     elif is_reachable is False:
         command = context.build_command("status", request["cluster"])
         lines.append(f"The service has not recovered yet. Run: {command}")
-    return {**response, "message": "\n".join(lines), "probe": result}
+    return {**response, "message": "\n".join(lines)}, result
 
 
-def _wait_until_healthy(control_plane: ControlPlane, cluster: str, deadline: float) -> list[Json]:
+def _wait_until_healthy(
+    control_plane: ControlPlane, cluster: str, deadline: float
+) -> list[AddressStatus]:
     """Wait until the cluster is healthy and ready for another failover.
 
     Right after a failover, the cluster can briefly be reported as at risk. Without this wait, the
@@ -170,7 +181,7 @@ def _wait_until_healthy(control_plane: ControlPlane, cluster: str, deadline: flo
 
 
 def _confirm_move(
-    context: Context, action: str, arguments: Json
+    context: Context, action: client.MoveAction, arguments: Mapping[str, Any]
 ) -> tuple[dict[str, Any], bool, Probe | None]:
     """Show what a move would do and ask for confirmation. With --dry-run, exit instead of asking.
 
@@ -223,8 +234,8 @@ def _confirm_move(
 
 
 def _preview_move(
-    context: Context, action: str, request: Json, *, force: bool
-) -> tuple[Json, str | None]:
+    context: Context, action: client.MoveAction, request: Mapping[str, Any], *, force: bool
+) -> tuple[MoveResponse, str | None]:
     """Send a move request as a dry run, to find out what the move would do.
 
     `force` is True if the user passed --force. Even then, the dry run is first sent without
@@ -251,7 +262,11 @@ def _preview_move(
 
 
 def _print_preview(
-    context: Context, cluster_status: Json, address: Json, preview: Json, warning: str | None
+    context: Context,
+    cluster_status: StatusResponse,
+    address: AddressStatus,
+    preview: MoveResponse,
+    warning: str | None,
 ) -> None:
     """Print the cluster's current state and the effect of a move on stderr.
 
@@ -277,13 +292,13 @@ def _print_preview(
         print_notice(line)
 
 
-def select_address(cluster_status: Json, resource: str | None) -> Json:
+def select_address(cluster_status: StatusResponse, resource: str | None) -> AddressStatus:
     """Return the address that follows a resource, or the only address if `resource` is None.
 
     Raises:
         CommandError: The resource is unknown, or the cluster does not have exactly one address.
     """
-    addresses: dict[str, Json] = {item["resource"]: item for item in cluster_status["addresses"]}
+    addresses = {item["resource"]: item for item in cluster_status["addresses"]}
     if resource in addresses:
         return addresses[resource]
     if resource is None and len(addresses) == 1:
@@ -293,13 +308,13 @@ def select_address(cluster_status: Json, resource: str | None) -> Json:
     raise CommandError(f"{problem}. Resources in this cluster: {names}", ExitCode.USAGE)
 
 
-def _select_target(cluster_status: Json, address: Json) -> str:
+def _select_target(cluster_status: StatusResponse, address: AddressStatus) -> str:
     """Return the name of the only node other than the address's active node.
 
     Raises:
         CommandError: The cluster has no other node, or has several.
     """
-    names: list[str] = [node["node"] for node in cluster_status["nodes"]]
+    names = [node["node"] for node in cluster_status["nodes"]]
     candidates = [name for name in names if name != address["active_node"]]
     if len(candidates) == 1:
         return candidates[0]

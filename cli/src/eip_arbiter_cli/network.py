@@ -6,22 +6,16 @@ The checks only warn, because a network can work in ways that EC2's descriptions
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import asdict, dataclass
 from ipaddress import IPv4Address, IPv4Network, collapse_addresses
 
 from botocore.loaders import create_loader
+from eip_contract.ec2 import Ec2Object, select_interface
+from eip_contract.responses import ApiWarning, DoctorResponse
+from eip_contract.tags import TAG_INTERFACE, get_tags
 
-from eip_arbiter_cli.account import (
-    TAG_INTERFACE,
-    Account,
-    Ec2Object,
-    format_instance,
-    get_tags,
-    index_interfaces,
-)
+from eip_arbiter_cli.account import Account, format_instance, index_interfaces
 from eip_arbiter_cli.client import AccessDeniedError, CommandError
 from eip_arbiter_cli.options import Context
-from eip_arbiter_cli.output import Json
 
 _ANYWHERE = IPv4Network("0.0.0.0/0")
 """The destination of a default route."""
@@ -38,20 +32,7 @@ _DOCTOR_TIMEOUT_SECONDS = 5
 """How long `doctor` waits for a response, because operators also run it while EC2 is down."""
 
 
-@dataclass(frozen=True)
-class PathWarning:
-    """A reason why clients might not reach a node, in the format of the arbiter's warnings.
-
-    Attributes:
-        code: "no_internet_route", "security_groups_differ" or "client_path_not_checked".
-        message: The finding and its remediation.
-    """
-
-    code: str
-    message: str
-
-
-def add_client_path(context: Context, response: Json) -> Json:
+def add_client_path(context: Context, response: DoctorResponse) -> DoctorResponse:
     """Return the arbiter's `doctor` response with the warnings of `check_client_path` added."""
     try:
         account = Account(context, response["cluster"], timeout_seconds=_DOCTOR_TIMEOUT_SECONDS)
@@ -61,9 +42,12 @@ def add_client_path(context: Context, response: Json) -> Json:
     except CommandError as error:
         warnings = [_build_not_checked("The clients' path to the nodes", str(error))]
     else:
-        interfaces = {node["InstanceId"]: _select_interface(node) for node in nodes}
+        interfaces = {
+            node["InstanceId"]: select_interface(node, get_tags(node).get(TAG_INTERFACE))
+            for node in nodes
+        }
         warnings = check_client_path(account, nodes, interfaces, has_elastic_ip=has_elastic_ip)
-    return {**response, "warnings": [*response["warnings"], *map(asdict, warnings)]}
+    return {**response, "warnings": [*response["warnings"], *warnings]}
 
 
 def check_client_path(
@@ -72,8 +56,10 @@ def check_client_path(
     interfaces: Mapping[str, Ec2Object],
     *,
     has_elastic_ip: bool,
-) -> list[PathWarning]:
+) -> list[ApiWarning]:
     """Return the reasons why clients might not reach a floating IP on one of the nodes.
+
+    The codes are "no_internet_route", "security_groups_differ" and "client_path_not_checked".
 
     Args:
         account: The account that contains the nodes.
@@ -95,17 +81,13 @@ def check_client_path(
     return [warning for warning in warnings if warning]
 
 
-def _build_not_checked(subject: str, reason: str) -> PathWarning:
-    return PathWarning("client_path_not_checked", f"{subject} was not checked: {reason}")
+def _build_not_checked(subject: str, reason: str) -> ApiWarning:
+    return ApiWarning(
+        code="client_path_not_checked", message=f"{subject} was not checked: {reason}"
+    )
 
 
-def _select_interface(node: Ec2Object) -> Ec2Object:
-    """Return the interface that the arbiter uses: the one in the node's tag, or the primary one."""
-    by_id = {item["NetworkInterfaceId"]: item for item in node["NetworkInterfaces"]}
-    return by_id.get(get_tags(node).get(TAG_INTERFACE)) or index_interfaces(node)[0]
-
-
-def _compare_security_groups(interfaces: Mapping[str, Ec2Object]) -> PathWarning | None:
+def _compare_security_groups(interfaces: Mapping[str, Ec2Object]) -> ApiWarning | None:
     """Warn if the interfaces, whose keys are node names, have different security groups."""
     groups = {
         name: tuple(sorted(group["GroupId"] for group in interface.get("Groups", ())))
@@ -114,16 +96,16 @@ def _compare_security_groups(interfaces: Mapping[str, Ec2Object]) -> PathWarning
     if len(set(groups.values())) == 1:
         return None
     details = "; ".join(f"{name} has {', '.join(ids) or 'none'}" for name, ids in groups.items())
-    return PathWarning(
-        "security_groups_differ",
-        f"The nodes have different security groups: {details}. Check that each node allows your "
-        "clients' traffic, or a failover can make the service unreachable.",
+    return ApiWarning(
+        code="security_groups_differ",
+        message=f"The nodes have different security groups: {details}. Check that each node "
+        "allows your clients' traffic, or a failover can make the service unreachable.",
     )
 
 
 def _check_internet_route(
     name: str, interface: Ec2Object, tables: Sequence[Ec2Object]
-) -> PathWarning | None:
+) -> ApiWarning | None:
     """Warn if an Elastic IP on the interface of the node `name` cannot respond to the internet.
 
     Responses must return through the internet gateway, either directly or via a firewall that also
@@ -145,11 +127,11 @@ def _check_internet_route(
     cause = "has no working default route"
     if _ANYWHERE in routes:
         cause = f"has its default route to {routes[_ANYWHERE]}"
-    return PathWarning(
-        "no_internet_route",
-        f"Clients {clients} cannot reach an Elastic IP on {name}, because {subnet} {cause} in "
-        f"{table['RouteTableId']}. The node needs a subnet that routes to an internet gateway. "
-        "See 'Access from clients' in docs/network.md.",
+    return ApiWarning(
+        code="no_internet_route",
+        message=f"Clients {clients} cannot reach an Elastic IP on {name}, because {subnet} "
+        f"{cause} in {table['RouteTableId']}. The node needs a subnet that routes to an internet "
+        "gateway. See 'Access from clients' in docs/network.md.",
     )
 
 

@@ -1,15 +1,10 @@
 """The `join`, `leave` and `remove-node` commands, which add and remove clusters and nodes.
 
-The arbiter (the control plane) finds a cluster's nodes and floating IPs by their EC2 tags. A node
-is an EC2 instance that runs Pacemaker and the agent. A floating IP, or address, is either an
-Elastic IP or an overlay IP. An overlay IP is a private address outside the VPC's range that route
-tables direct to one node. Each address follows a Pacemaker resource, which is identified by its ID.
-
-`join` adds the tags, attaches the stack's node policy (the IAM policy that the agent needs) to the
-nodes' roles, adds the fallback's policy (see `fallback`), and installs the agent. `join` never
-associates an address or changes a route. The tags describe the current location of each address, so
-the arbiter has nothing to move, whichever resource agent the cluster uses. `leave` removes the tags
-and the policies, and also moves nothing.
+The arbiter finds a cluster's nodes and floating IPs by their EC2 tags. `join` adds the tags,
+attaches the node policy and the fallback policy to the nodes' roles, and installs the agent. `join`
+never associates an address or changes a route. The tags describe the current location of each
+address, so the arbiter has nothing to move, whichever resource agent the cluster uses. `leave`
+removes the tags and the policies, and also moves nothing.
 
 The commands take a cluster's members and addresses from the arbiter. Tags are not a reliable record
 of either: anyone who may edit tags can add or remove them, and in a shared VPC, AWS hides the tags
@@ -26,23 +21,21 @@ from pathlib import Path
 from typing import Any
 
 import click
-
-from eip_arbiter_cli import fallback, installer, options
-from eip_arbiter_cli.account import (
-    NAME_PATTERN,
+from eip_contract.ec2 import Ec2Object
+from eip_contract.responses import StatusResponse
+from eip_contract.tags import (
     TAG_CLUSTER,
     TAG_PREFIX,
     TAG_ROUTE_PREFIX,
     TAG_ROUTES,
     TAG_STACK,
-    Account,
-    Ec2Object,
-    PreconditionError,
-    format_instance,
     get_tags,
-    parse_route_tags,
-    sanitize_tag,
+    read_route_declarations,
 )
+from eip_contract.validation import NAME_PATTERN
+
+from eip_arbiter_cli import fallback_plan, installer, options
+from eip_arbiter_cli.account import Account, PreconditionError, format_instance, sanitize_tag
 from eip_arbiter_cli.client import AccessDeniedError, CommandError, ExitCode, get_operator_name
 from eip_arbiter_cli.join_plan import (
     JoinPlanner,
@@ -114,14 +107,14 @@ def join(context: Context, /, cluster: str, **arguments: Any) -> None:
     pairs = list(zip_longest(addresses, resources))
     planner.plan(pairs, arguments["route_table"], fallback_option=arguments["fallback"])
     is_set_up = _is_set_up(account.status, planner.resources.values())
-    delivery = installer.Delivery(account, planner.nodes, arguments["save"])
+    deployment = installer.AgentDeployment(account, planner.nodes, arguments["save"])
     settings = planner.build_agent_settings()
     installer_file = installer.build_installer(settings)
-    notes = delivery.plan(paste=arguments["paste"])
+    notes = deployment.plan(paste=arguments["paste"])
     notes += [_TERRAFORM_NOTE] if account.changes else []
     notes += [f"WARNING: {warning}" for warning in planner.warnings]
     changes = account.confirm_and_apply(notes, yes=arguments["yes"])
-    message, result = delivery.deliver(installer_file)
+    message, result = deployment.deliver(installer_file)
     if account.members:
         # The arbiter cannot see the tags of an interface, so it would keep a denied dry run for up
         # to a day. `doctor` repeats the dry runs. If it fails, the message below suggests it.
@@ -143,10 +136,10 @@ def join(context: Context, /, cluster: str, **arguments: Any) -> None:
         click.echo(f"\n{result['line']}\n\n{message}" if result["line"] else message)
 
 
-def _is_set_up(status: Mapping[str, Any], resources: Collection[str]) -> bool:
+def _is_set_up(status: StatusResponse, resources: Collection[str]) -> bool:
     """Return True if a `status` response shows that an IP already follows each resource."""
     in_use = {address["resource"] for address in status["addresses"] if address["active_node"]}
-    awaits_setup = any(problem["kind"] == "setup" for problem in status.get("problems", ()))
+    awaits_setup = any(problem["kind"] == "setup" for problem in status["problems"])
     return in_use.issuperset(resources) and not awaits_setup
 
 
@@ -278,7 +271,7 @@ def remove_node(context: Context, /, cluster: str, node: str, **arguments: Any) 
         account.changes.append((f"remove {instance_id} from the arbiter", deregister))
     notes = []
     if instances:
-        uninstall = installer.Delivery(account, instances, None).uninstall
+        uninstall = installer.AgentDeployment(account, instances, None).uninstall
         account.changes.append((f"uninstall the agent from {instance_id}", uninstall))
         tagged = account.find_instances({f"tag:{TAG_CLUSTER}": [cluster]})
         cluster_nodes = tagged + account.find_instances_by_id(registered)
@@ -296,7 +289,7 @@ def remove_node(context: Context, /, cluster: str, node: str, **arguments: Any) 
     context.print_result({"outcome": "removed", "changes": changes, "message": message})
 
 
-def _index_node_names(status: Mapping[str, Any]) -> dict[str, str]:
+def _index_node_names(status: StatusResponse) -> dict[str, str]:
     """Return the node name of each registered instance, verified or not, by instance ID."""
     return {item["instance"]: item["node"] for item in status["instances"]}
 
@@ -314,7 +307,7 @@ def _plan_release_nodes(
     network interfaces with the cluster's tag lose their tags.
     """
     roles = [role for role in account.group_by_role(nodes) if role]
-    notes = fallback.plan_policy_removal(account, roles, account.group_by_role(remaining))
+    notes = fallback_plan.plan_policy_removal(account, roles, account.group_by_role(remaining))
     nodes = [node for node in nodes if get_tags(node).get(TAG_CLUSTER) in (None, account.cluster)]
     notes += _plan_detach_policy(account, nodes)
     filters = {f"tag:{TAG_CLUSTER}": [account.cluster], **interface_filter}
@@ -350,10 +343,10 @@ def _plan_untag_route_tables(account: Account) -> list[str]:
     if account.control_plane.outputs.get("RouteTablesRole"):
         return [f"WARNING: Ask the VPC's owner to remove the {pattern} tags of {account.cluster}."]
     for table in account.describe("route_tables", "RouteTables", {"tag-key": [pattern]}):
-        overlay_ips = parse_route_tags(table)
+        overlay_ips = read_route_declarations(table)
         keys = []
-        for destination, settings in overlay_ips.items():
-            if settings["cluster"] == account.cluster:
+        for destination, (cluster, settings) in overlay_ips.items():
+            if cluster == account.cluster:
                 account.check_stack(sanitize_tag(destination), settings.get("stack"))
                 keys.append(TAG_ROUTE_PREFIX + destination)
         if keys:

@@ -1,7 +1,7 @@
 """The options that the commands share, and the `Context` that every command receives.
 
 The global options select the stack, the output format and debug logging. They are accepted before
-or after the command name. The control plane is the CloudFormation stack that receives the requests.
+or after the command name.
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ class Context:
             return cluster
         response = self.control_plane.send("list", limit=client.MAX_SUGGESTED_CLUSTERS)
         if len(response["clusters"]) == 1:
-            return str(response["clusters"][0]["cluster"])
+            return response["clusters"][0]["cluster"]
         if not response["clusters"]:
             raise CommandError(NO_CLUSTERS_MESSAGE, ExitCode.PROBLEMS)
         names = client.format_cluster_names(response)
@@ -144,7 +144,7 @@ def complete_cluster(click_context: click.Context, _parameter: Any, prefix: str)
     return sorted(name for name in names if name.startswith(prefix))
 
 
-def _store_option(click_context: click.Context, parameter: click.Parameter, value: Any) -> None:
+def _remember_option(click_context: click.Context, parameter: click.Parameter, value: Any) -> None:
     """Save a global option in `Context.options`, and start logging if the option is --debug.
 
     A global option can appear before or after the command name, so Click calls this function once
@@ -163,7 +163,7 @@ def combine(*decorators: Callable[[Any], Any]) -> Callable[[Command], Command]:
     return lambda command: reduce(lambda inner, outer: outer(inner), decorators[::-1], command)
 
 
-_global_option = partial(click.option, expose_value=False, callback=_store_option)
+_global_option = partial(click.option, expose_value=False, callback=_remember_option)
 global_options = combine(
     _global_option("--stack", help="CloudFormation stack name. Overrides EIP_ARBITER_STACK."),
     _global_option("--region", help="AWS region of the stack."),

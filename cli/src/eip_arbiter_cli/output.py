@@ -1,28 +1,21 @@
 """Renders the API function's responses as text and tables for the terminal.
 
-A view is an object that the Rich library can print. Views always show a state as a word and never
-only as a color, so that the output is also readable without colors.
-
-An address is a floating IP, and its active node is the node that currently has the address. A
-problem is a condition of a cluster that needs attention.
+Views always show a state as a word and never only as a color, so that the output is also readable
+without colors.
 """
 
 from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Mapping
 from datetime import datetime
-from typing import Any
 
+from eip_contract import responses
 from rich.console import Console, Group, RenderableType
 from rich.segment import Segment, Segments
 from rich.style import Style
 from rich.table import Table
 from rich.text import Text
-
-Json = Mapping[str, Any]
-"""A response from the API function, or an object within a response."""
 
 SEVERITY_STYLES = {None: "green", "warning": "yellow", "critical": "bold red"}
 """Text styles by severity. A cluster without problems has the severity None."""
@@ -67,7 +60,9 @@ def print_notice(message: RenderableType, style: str = "") -> None:
     create_console(stderr=True).print(message, style=style, crop=False)
 
 
-def render_clusters(response: Json, *, all_problems: bool = False) -> RenderableType:
+def render_clusters(
+    response: responses.ListResponse, *, all_problems: bool = False
+) -> RenderableType:
     """Render a `list` response: one row for each address, then the problems, then the totals.
 
     Outages appear at both ends, because --watch shows only the start of a long output and a
@@ -78,9 +73,9 @@ def render_clusters(response: Json, *, all_problems: bool = False) -> Renderable
     table = _create_table("STATE", "CLUSTER", "ADDRESS", "ACTIVE", "SINCE", "FAILOVER", "ZONE")
     for cluster in response["clusters"]:
         zones = {node["instance"]: node["zone"] for node in cluster["instances"]}
+        rows = [_format_address_row(address, zones) for address in cluster["addresses"]]
         # A cluster without addresses still gets one row.
-        for address in cluster["addresses"] or [{}]:
-            cells = [*_format_address_row(address), zones.get(address.get("active_instance"))]
+        for cells in rows or [["-", "none", "-", "unknown", ""]]:
             table.add_row(_render_severity(cluster["severity"]), cluster["cluster"], *cells)
     problems = [problem for cluster in response["clusters"] for problem in cluster["problems"]]
     problems.sort(key=lambda problem: problem["severity"] != "critical")
@@ -95,7 +90,7 @@ def render_clusters(response: Json, *, all_problems: bool = False) -> Renderable
     return Group(table, Text(), *lines[::-1], *explained, *footer)
 
 
-def render_status(response: Json, *, verbose: bool = False) -> RenderableType:
+def render_status(response: responses.StatusResponse, *, verbose: bool = False) -> RenderableType:
     """Render a `status` response: the problems, the nodes and the fallback.
 
     `verbose` adds a line of details for each node and for each address.
@@ -115,7 +110,7 @@ def render_status(response: Json, *, verbose: bool = False) -> RenderableType:
     return Group(_render_summary(response), table, footer)
 
 
-def render_history(response: Json, *, verbose: bool = False) -> RenderableType:
+def render_history(response: responses.HistoryResponse, *, verbose: bool = False) -> RenderableType:
     """Render a `history` response, which lists the newest entry first.
 
     `verbose` adds two columns. TERM increases each time the arbiter assigns the address to a node.
@@ -131,7 +126,7 @@ def render_history(response: Json, *, verbose: bool = False) -> RenderableType:
     return Group(table, footer) if response.get("next_token") else table
 
 
-def render_doctor(response: Json) -> RenderableType:
+def render_doctor(response: responses.DoctorResponse) -> RenderableType:
     """Render a `doctor` response: the problems, the failed checks, the others and the warnings."""
     # Without problems, the response's message would repeat the failed checks.
     has_summary = response["problems"] or response["outcome"] == "ok"
@@ -148,7 +143,9 @@ def render_doctor(response: Json) -> RenderableType:
     return Group(*parts, table, *render_warnings(response), *footer)
 
 
-def render_warnings(response: Json) -> list[RenderableType]:
+def render_warnings(
+    response: responses.DoctorResponse | responses.MoveResponse,
+) -> list[RenderableType]:
     """Render one line for each item of `warnings`, which a repeated dry run does not have."""
     return [
         _render_unwrapped(f"Warning: {warning['message']}\n", SEVERITY_STYLES["warning"])
@@ -156,7 +153,9 @@ def render_warnings(response: Json) -> list[RenderableType]:
     ]
 
 
-def _render_summary(response: Json) -> RenderableType:
+def _render_summary(
+    response: responses.StatusResponse | responses.DoctorResponse,
+) -> RenderableType:
     """Render a cluster's problems and how to diagnose them, or else the response's message."""
     problems = response["problems"]
     if not problems:
@@ -172,7 +171,7 @@ def _render_summary(response: Json) -> RenderableType:
     return Group(*parts)
 
 
-def _render_problem(problem: Json, command: str) -> RenderableType:
+def _render_problem(problem: responses.ProblemStatus, command: str) -> RenderableType:
     """Render a problem with its details, its section of the runbook and `command`, if not ""."""
     silenced = ", silenced" if problem["silenced_until_ms"] else ""
     # A `since_ms` of 0 is treated as an unknown start time, which is shown as "-".
@@ -191,15 +190,22 @@ def _render_unwrapped(text: str, style: str = "") -> RenderableType:
     return Segments([Segment(text, Style.parse(style) if style else None)])
 
 
-def _format_address_row(address: Json) -> list[str]:
-    """Return the cells for the columns ADDRESS, ACTIVE, SINCE and FAILOVER."""
-    active_node = address.get("active_node") or "none"
-    down_ms = address.get("down_since_ms")
-    since = f"down {format_age(down_ms)}" if down_ms else format_age(address.get("since_ms"))
-    return [format_address(address), active_node, since, address.get("failover", "unknown")]
+def _format_address_row(
+    address: responses.AddressStatus, zones: dict[str, str | None]
+) -> list[str]:
+    """Return the cells for the columns ADDRESS, ACTIVE, SINCE, FAILOVER and ZONE."""
+    down_ms, zone = address["down_since_ms"], zones.get(address["active_instance"] or "") or ""
+    since = f"down {format_age(down_ms)}" if down_ms else format_age(address["since_ms"])
+    return [
+        format_address(address),
+        address["active_node"] or "none",
+        since,
+        address["failover"],
+        zone,
+    ]
 
 
-def _format_node_row(node: Json) -> list[str]:
+def _format_node_row(node: responses.NodeStatus) -> list[str]:
     """Return the cells for the columns NODE, ZONE, ROLE, ADDRESS, SERVICE and REPORT."""
     return [
         node["node"],
@@ -211,7 +217,7 @@ def _format_node_row(node: Json) -> list[str]:
     ]
 
 
-def _describe_address(address: Json, *, verbose: bool) -> str:
+def _describe_address(address: responses.AddressStatus, *, verbose: bool) -> str:
     """Return the node that an address is assigned to. `verbose` adds the term and the rule."""
     verb = "is being moved to" if address["phase"] == "moving" else "is assigned to"
     text = f"{format_address(address)} {verb} {address['active_node'] or 'no node'}"
@@ -219,7 +225,7 @@ def _describe_address(address: Json, *, verbose: bool) -> str:
     return f"{text} ({grant}). Failover: {address['failover']}." if verbose else f"{text}."
 
 
-def _describe_node(node: Json) -> str:
+def _describe_node(node: responses.NodeStatus) -> str:
     """Return a node's instance ID, its agent's version and its view of the cluster."""
     name = f"{node['node']} ({node['instance']})"
     if node["report"] is None:
@@ -233,12 +239,9 @@ def _describe_node(node: Json) -> str:
     return f"{text} {node['pacemaker']}, {quorum}, members: {members}."
 
 
-def format_address(address: Json) -> str:
-    """Return an address with its followed resource, as in "203.0.113.10 (eip)".
-
-    Return "-" if `address` is empty.
-    """
-    return f"{address['address']} ({address['resource']})" if address else "-"
+def format_address(address: responses.AddressStatus) -> str:
+    """Return an address with its followed resource, as in "203.0.113.10 (eip)"."""
+    return f"{address['address']} ({address['resource']})"
 
 
 def format_age(since_ms: float | None) -> str:

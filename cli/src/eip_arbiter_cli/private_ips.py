@@ -1,20 +1,28 @@
-"""Choose the private IP that each Elastic IP maps to on a node, for `join` to record in tags."""
+"""Propose the private IP that each Elastic IP maps to on a node, for `join` to record in tags.
+
+The arbiter follows these tags (see `eip_arbiter.arbitration.private_ips`). Without a tag, it goes
+only by an Elastic IP's index. `join` sees all nodes at once and shows its proposal to the user, so
+it also avoids the private IPs that have a node's own Elastic IP.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from eip_arbiter_cli.account import TAG_PRIVATE_IP_PREFIX, Account, Ec2Object, list_private_ips
+from eip_contract.ec2 import Ec2Object, list_private_ips
+from eip_contract.tags import TAG_PRIVATE_IP_PREFIX
+
+from eip_arbiter_cli.account import Account
 
 
-def choose_private_ips(
+def propose_private_ips(
     interface: Ec2Object,
     interfaces: Collection[Ec2Object],
     elastic_ips: Mapping[str, Ec2Object],
     indexes: Mapping[str, int],
     recorded: Mapping[str, str],
 ) -> tuple[dict[str, str], list[str]]:
-    """Choose a private IP of one node for each of the cluster's Elastic IPs.
+    """Propose a private IP of one node for each of the cluster's Elastic IPs.
 
     Args:
         interface: The node's network interface for floating IPs.

@@ -166,9 +166,9 @@ def test_responses_must_return_through_the_internet_gateway(
         {**table, "Associations": [{"GatewayId": "igw-1"}], "Routes": inbound},
     ]
     warning = _check_internet_route("n1", INTERFACE, tables)
-    assert (warning and warning.code) == (None if is_reachable else "no_internet_route")
+    assert (warning and warning["code"]) == (None if is_reachable else "no_internet_route")
 
 
 def test_hidden_route_table_is_not_reported_as_a_missing_route() -> None:
     warning = _check_internet_route("n1", INTERFACE, [])
-    assert (warning and warning.code) == "client_path_not_checked"
+    assert (warning and warning["code"]) == "client_path_not_checked"

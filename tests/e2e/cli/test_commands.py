@@ -94,7 +94,7 @@ class TestQueries:
     def test_status_marks_the_state_of_a_silent_node_as_last_known(
         self, web: Cluster, capsys: pytest.CaptureFixture[str]
     ) -> None:
-        response = web.call_api("status")
+        response: Any = web.call_api("status")
         response["nodes"][0]["silent"] = True
         output.print_view(output.render_status(response, verbose=True))
         _, n1, n2, _ = capsys.readouterr().out.split("\n\n")[-1].splitlines()

@@ -72,7 +72,7 @@ def test_cli_on_python_39_includes_the_agent_and_prints_the_same_output(
     assert history.split() == run("history", web).out.split()
 
 
-def test_sdist_includes_the_agent_and_incomplete_checkout_fails_to_build(
+def test_sdist_is_self_contained_and_incomplete_checkout_fails_to_build(
     source: Path, tmp_path: Path
 ) -> None:
     def build(kind: str, cwd: Path) -> None:
@@ -84,6 +84,7 @@ def test_sdist_includes_the_agent_and_incomplete_checkout_fails_to_build(
     build("wheel", next(tmp_path.glob("eip_arbiter-*/")))
     with zipfile.ZipFile(next(tmp_path.glob("*.whl"))) as wheel:
         installer_body = wheel.read("eip_arbiter_cli/eip-agent.sh").partition(b"\n")[2]
+        assert "eip_contract/responses.py" in wheel.namelist()
     assert installer_body
     assert installer.build_installer({}).endswith(installer_body)
     shutil.rmtree(source / "node_agent")

@@ -18,10 +18,11 @@ from typing import Any
 import pytest
 from botocore.client import BaseClient
 
-from tests.support.alert_receivers import ROOT, render_payloads
+from tests.support.alert_receivers import render_payloads
 from tests.support.cli_fixtures import Run
 from tests.support.cluster_driver import Cluster
 from tests.support.local_reconciler import LocalReconciler
+from tools.lab import CLI_PATHS
 from tools.lab.demo.widget import sanitize_widget
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.mailbox import Mailbox
@@ -160,7 +161,7 @@ def test_markup_from_a_node_does_not_crash_watch_mode_or_become_a_link(
     # `list` explains only the worst problems, so leave out the clusters of other tests.
     channels.cluster.local.fleet.save_cluster_ids(frozenset({channels.cluster.id}))
     master_fd, terminal_fd = pty.openpty()
-    environment = {**os.environ, "PYTHONPATH": f"{ROOT}/cli/src", "TERM": "xterm"}
+    environment = {**os.environ, "PYTHONPATH": ":".join(CLI_PATHS), "TERM": "xterm"}
     arguments = [command, *([channels.cluster.id] if command == "status" else []), "--watch"]
     with subprocess.Popen(
         [sys.executable, "-m", "eip_arbiter_cli", *arguments],

@@ -63,7 +63,7 @@ def on_request(shell: pytest.MonkeyPatch, *steps: Callable[[], object]) -> None:
     """Run the steps once, as soon as the arbiter has accepted a failover request."""
     send, remaining = ControlPlane.send, list(steps)
 
-    def send_and_react(self: ControlPlane, action: str, **fields: Any) -> dict[str, Any]:
+    def send_and_react(self: ControlPlane, action: Any, **fields: Any) -> Any:
         response = send(self, action, **fields)
         while remaining and response.get("outcome") == "accepted":
             remaining.pop(0)()

@@ -12,6 +12,7 @@ import pytest
 from tests import ROOT
 from tests.e2e.deploy.emulator import REGION, SAM, Emulator, start_ministack
 from tests.support.aws_profiles import ACCOUNT, MFA_CODE, serve_profiles
+from tools.lab import CLI_PATHS
 
 pytestmark = [pytest.mark.nightly, pytest.mark.timeout(400)]
 
@@ -35,8 +36,8 @@ def run(aws: Emulator, tmp_path: Path) -> Iterator[Run]:
             python = SAM.with_name("python") if is_tool else sys.executable
             output = subprocess.run(
                 [python, "-m", module, *arguments, "--profile", profile, "--region", REGION],
-                cwd=ROOT if is_tool else ROOT / "cli/src",
-                env=environment,
+                cwd=ROOT,
+                env=environment if is_tool else {**environment, "PYTHONPATH": ":".join(CLI_PATHS)},
                 input=code,
                 start_new_session=True,  # Without a terminal, the MFA prompt reads stdin.
                 stdout=subprocess.PIPE,

@@ -18,6 +18,7 @@ from pathlib import Path
 import pytest
 from eip_agent import __version__
 from eip_arbiter_cli import fallback_policy
+from eip_contract.tags import TAG_INSTANCE_ARN
 
 from tests import ROOT
 from tests.e2e.deploy.emulator import REGION, Emulator, remove_unsupported_alarms, start_ministack
@@ -261,7 +262,7 @@ def test_terraform_deploys_stack_and_tags_cluster(aws: Emulator, tmp_path: Path)
     assert tags == {
         *((resource_id, "eip-arbiter:cluster", "web") for resource_id in [*ids, address]),
         *(
-            (resource_id, fallback_policy.TAG_INSTANCE_ARN, f"{arn_prefix}:instance/{instance_id}")
+            (resource_id, TAG_INSTANCE_ARN, f"{arn_prefix}:instance/{instance_id}")
             for instance_id, interface_id in ((ids[0], ids[2]), (ids[1], ids[3]))
             for resource_id in (instance_id, interface_id)
         ),

@@ -14,9 +14,8 @@ from typing import Any
 import hcl2
 import pytest
 from eip_agent import __version__
-from eip_arbiter import ports
-from eip_arbiter.aws import routes
-from eip_arbiter_cli import account, fallback_policy
+from eip_arbiter_cli import fallback_policy
+from eip_contract import tags
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 
 from tests import ROOT
@@ -67,8 +66,8 @@ module "web" {
 }
 """
 """A fake stack whose outputs are unknown during an update, as with AWS provider 5.13 and later."""
-INSTANCE_TAGS = {ports.TAG_INTERFACE}
-ADDRESS_TAGS = {ports.TAG_PRIVATE_IP_INDEX}
+INSTANCE_TAGS = {tags.TAG_INTERFACE}
+ADDRESS_TAGS = {tags.TAG_PRIVATE_IP_INDEX}
 
 
 def read_module(folder: str) -> str:
@@ -95,20 +94,15 @@ def test_module_reads_only_outputs_that_template_declares() -> None:
     assert set(used) <= TEMPLATE["Outputs"].keys()
 
 
-def test_join_terraform_and_reference_use_the_same_tags_as_the_arbiter() -> None:
+def test_terraform_and_reference_use_the_same_tags_as_the_arbiter() -> None:
     assert list_option_tags("nodes") == INSTANCE_TAGS
     assert list_option_tags("addresses") == ADDRESS_TAGS
-    used = {v for m in (ports, routes) for name, v in vars(m).items() if name.startswith("TAG_")}
-    used |= {routes.ROUTE_TAG_PREFIX, ports.TAG_PRIVATE_IP_PREFIX}
-    used.add(fallback_policy.TAG_INSTANCE_ARN)  # Only IAM reads this tag.
+    used = {v for name, v in vars(tags).items() if name.startswith("TAG_")} - {tags.TAG_PREFIX}
     key = "(eip-arbiter:[a-z-]+:?)"
     terraform_tags = set(re.findall(f'"{key}', read_module("cluster")))
     assert terraform_tags | INSTANCE_TAGS | ADDRESS_TAGS == used
     reference = (ROOT / "docs/reference/configuration.md").read_text()
     assert set(re.findall(rf"^\| `{key}", reference, re.MULTILINE)) == used
-    constants = (*vars(account).values(), *vars(fallback_policy).values())
-    join_tags = {v for v in constants if isinstance(v, str) and re.fullmatch(key, v)}
-    assert terraform_tags <= join_tags <= used
 
 
 def test_example_uses_current_version_and_existing_parameters() -> None:

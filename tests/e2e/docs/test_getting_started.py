@@ -30,7 +30,8 @@ FAKE_PIPX = f"""#!/bin/sh -e
 mkdir -p ~/.local/bin
 cat > ~/.local/bin/eip-arbiter << end
 #!/bin/sh
-PYTHONPATH=$(realpath "$2")/src exec {shlex.quote(sys.executable)} -m eip_arbiter_cli "\\$@"
+export PYTHONPATH=$(realpath "$2")/src:$(realpath "$2")/../layers/contract/python
+exec {shlex.quote(sys.executable)} -m eip_arbiter_cli "\\$@"
 end
 chmod +x ~/.local/bin/eip-arbiter
 """

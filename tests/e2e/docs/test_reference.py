@@ -8,9 +8,7 @@ from types import ModuleType
 
 import pytest
 from eip_agent.config import Settings
-from eip_arbiter import ports
-from eip_arbiter.aws import routes
-from eip_arbiter_cli.fallback_policy import TAG_INSTANCE_ARN
+from eip_contract import tags
 
 from tools.docs import api, configuration
 from tools.docs.__main__ import REFERENCES
@@ -35,10 +33,9 @@ def test_every_agent_setting_is_documented() -> None:
 
 
 def test_every_tag_is_documented() -> None:
-    expected = {value for name, value in vars(ports).items() if name.startswith("TAG_")}
-    expected.remove(ports.TAG_PRIVATE_IP_PREFIX)
-    expected |= {routes.TAG_ROUTES, f"{routes.ROUTE_TAG_PREFIX}10.99.0.10/32"}
-    expected |= {f"{ports.TAG_PRIVATE_IP_PREFIX}eip", TAG_INSTANCE_ARN}
+    expected = {value for name, value in vars(tags).items() if name.startswith("TAG_")}
+    expected -= {tags.TAG_PREFIX, tags.TAG_ROUTE_PREFIX, tags.TAG_PRIVATE_IP_PREFIX}
+    expected |= {f"{tags.TAG_ROUTE_PREFIX}10.99.0.10/32", f"{tags.TAG_PRIVATE_IP_PREFIX}eip"}
     assert list_documented_names(configuration.render_page(), "Tags") == expected
 
 

@@ -6,7 +6,8 @@ import base64
 from typing import Any
 
 import pytest
-from eip_arbiter_cli.fallback_policy import TAG_INSTANCE_ARN, build_policy, get_policy_name
+from eip_arbiter_cli.fallback_policy import build_policy, get_policy_name
+from eip_contract.tags import TAG_INSTANCE_ARN
 
 from tests.e2e.examples.example_cluster import deploy_example
 from tools.lab.emulator import custom_resources

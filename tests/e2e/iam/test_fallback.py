@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Any
 
-from eip_arbiter_cli.account import get_tags
 from eip_arbiter_cli.client import ExitCode
+from eip_contract.tags import get_tags
 
 from tests.e2e.cli.test_fallback import read_policies
 from tests.e2e.cli.test_onboarding import (

@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 from typing import Any
 
-from eip_arbiter.aws.routes import TAG_ROUTES
+from eip_contract.tags import TAG_ROUTES
 
 from tests import ROOT
 from tests.support.iam.evaluator import ACCOUNT, Request, evaluate

@@ -7,7 +7,7 @@ import re
 from typing import Any
 
 import pytest
-from eip_arbiter.aws.routes import TAG_ROUTES
+from eip_contract.tags import TAG_ROUTES
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 
 from tests import ROOT

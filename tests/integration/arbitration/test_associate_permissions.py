@@ -14,8 +14,9 @@ import pytest
 from botocore.exceptions import ClientError
 from eip_arbiter.aws import ec2 as ec2_address
 from eip_arbiter.aws.ec2 import ElasticIpProvider
-from eip_arbiter.ports import TAG_CLUSTER, TAG_STACK, UNAUTHORIZED, Ec2Error
+from eip_arbiter.ports import UNAUTHORIZED, Ec2Error
 from eip_contract.address import ElasticIp
+from eip_contract.tags import TAG_CLUSTER, TAG_STACK
 
 from tests.support.cluster_driver import Cluster
 from tools.lab.emulator.assumptions import INSTANT, Latencies

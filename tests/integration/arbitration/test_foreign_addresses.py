@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 from eip_arbiter.api.requests import RefusedError
-from eip_arbiter.ports import TAG_CLUSTER, TAG_STACK
 from eip_contract.report import ReportRejected
+from eip_contract.tags import TAG_CLUSTER, TAG_STACK
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter

@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 from eip_arbiter.aws.ec2 import ElasticIpProvider
 from eip_arbiter.aws.tags import validate_address_tags, validate_instance_tags
-from eip_arbiter.ports import TAG_CLUSTER
 from eip_contract.address import ElasticIp
 from eip_contract.report import ReportRejected
 from eip_contract.state import Node
 from eip_contract.state_item import STATE_SORT_KEY, cluster_partition_key, parse_state_item
+from eip_contract.tags import TAG_CLUSTER
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter

@@ -87,6 +87,23 @@ def test_list_ends_with_every_outage_and_the_totals(run_list: RunList) -> None:
     assert not any(line.startswith("ok ") for line in lines)
 
 
+def test_list_accepts_unknown_keys_and_codes_from_a_newer_stack(
+    run_list: RunList, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fleet = Fleet(1)
+    fleet.fail(NAMES[:1])
+    fleet.now_ms += 60_000
+    response = fleet.call_api({"action": "list"})
+    (cluster,) = response["clusters"]
+    cluster.update(severity="notice", state="new", added=1)
+    cluster["problems"][0].update(severity="notice", kind="new", added=1)
+    cluster["addresses"][0].update(failover="partly", added=1)
+    monkeypatch.setattr(fleet, "call_api", lambda _: {**response, "added": 1})
+    code, lines = run_list(fleet)
+    assert code == ExitCode.PROBLEMS
+    assert {"notice", "partly"} <= set(lines[1].split())
+
+
 def test_list_applies_the_zone_before_the_limit_and_refuses_a_typo(run_list: RunList) -> None:
     fleet = Fleet(3)
     fleet.zones["c02"] = ZONE_A, ZONE_C

@@ -169,7 +169,7 @@ class Region:
         if state is None:
             return {"state": "unknown", "problems": []}
         last_check = self.store.checks.get(cluster_id, CheckResult())
-        return format_summary(self._dependencies.checker.check_cluster(state, last_check))
+        return dict(format_summary(self._dependencies.checker.check_cluster(state, last_check)))
 
     def draw_metadata_lag(self) -> float:
         """Return how many seconds instance metadata takes to show a change in EC2."""

@@ -12,9 +12,9 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import Any
 
-from eip_arbiter.aws.routes import ROUTE_TAG_PREFIX, TAG_ROUTES
 from eip_arbiter.ports import Association, TaggedAddress
 from eip_contract.address import Location, OverlayIp
+from eip_contract.tags import TAG_ROUTE_PREFIX, TAG_ROUTES
 
 from tests.simulation.model.ec2 import (
     DESCRIBE_LAG_FACTOR,
@@ -158,7 +158,7 @@ class RouteTables:
             if route_table_id != table_id or overlay_ip.id in self._ec2.untagged:
                 continue
             cluster_id, address = self._ec2.addresses[overlay_ip.id]
-            tags[f"{ROUTE_TAG_PREFIX}{destination}"] = f"{cluster_id} resource={address.resource}"
+            tags[f"{TAG_ROUTE_PREFIX}{destination}"] = f"{cluster_id} resource={address.resource}"
         return [{"Key": key, "Value": value} for key, value in tags.items()]
 
 

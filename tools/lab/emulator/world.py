@@ -14,6 +14,7 @@ from ipaddress import IPv4Address
 from typing import TYPE_CHECKING, Any
 
 from eip_arbiter_cli import fallback_policy
+from eip_contract.tags import TAG_INSTANCE_ARN
 
 from tools.lab.emulator import overlays as routes
 from tools.lab.emulator.connectivity import NO_LAG, AutoAssignedIps, Layout
@@ -198,7 +199,7 @@ class World:
         for node in self.nodes.values():
             self._ec2.create_tags(
                 Resources=[node.instance_id, node.interface_id],
-                Tags=_format_tags({fallback_policy.TAG_INSTANCE_ARN: node.arn}),
+                Tags=_format_tags({TAG_INSTANCE_ARN: node.arn}),
             )
         policy = fallback_policy.build_policy(
             f"arn:aws:ec2:{self._aws.region}:{self._aws.account_id}",

@@ -2,7 +2,7 @@
 
 An agent on each Pacemaker node sends reports to the arbiter, a Lambda function that decides which
 node gets each floating IP. The arbiter stores its decisions in DynamoDB, where the agents read
-them. Each format is declared once, as an annotated dataclass.
+them. Each format is declared once, as an annotated dataclass or a `TypedDict`.
 
 Modules (each one imports only from those listed after it):
     envelope: The AWS events that carry a report and prove which instance sent it.
@@ -11,6 +11,9 @@ Modules (each one imports only from those listed after it):
     history: The entries of a cluster's history.
     address: A floating IP: its definition, the arbiter's decision, and its location in EC2.
     report: The report that a node sends.
+    responses: The responses of the API function.
+    tags: The EC2 tags that configure a cluster.
+    ec2: Reads EC2's descriptions of instances, Elastic IPs and route tables.
     service: The part of a report that shows where a service runs.
     records: Converts any of the dataclasses to JSON values and back. Read it before adding a field.
     validation: The patterns of names and other values, and helpers for untrusted text.

@@ -12,9 +12,9 @@ from __future__ import annotations
 import secrets
 from dataclasses import replace
 from datetime import datetime
-from typing import Any
 
 from eip_contract.history import HistoryFacts
+from eip_contract.responses import AdministrationResponse
 from eip_contract.state import ClusterState, Membership
 from eip_contract.validation import format_untrusted
 
@@ -46,7 +46,7 @@ AGENT_LEAVE_COMMAND = "sudo eip-agent setup --leave"
 """The command that undoes the setup on a node, and stops its agent."""
 
 
-def silence(deps: Dependencies, payload: Payload) -> dict[str, Any]:
+def silence(deps: Dependencies, payload: Payload) -> AdministrationResponse:
     """Suppress the alerts for a cluster or for one problem, for a limited time.
 
     A cluster's silence can be set in advance, and covers every problem except an outage. A
@@ -89,7 +89,7 @@ def silence(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     return {"outcome": "ok", "until_ms": until_ms or None, "message": message}
 
 
-def remove_node(deps: Dependencies, payload: Payload) -> dict[str, Any]:
+def remove_node(deps: Dependencies, payload: Payload) -> AdministrationResponse:
     """Remove a node from the cluster's state, for example after its instance was replaced.
 
     The instance may still be running. If it keeps its tag and its agent, it registers again as an
@@ -131,7 +131,7 @@ def remove_node(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     return {"outcome": "removed", "message": message, "instance_id": node.instance_id}
 
 
-def leave(deps: Dependencies, payload: Payload) -> dict[str, Any]:
+def leave(deps: Dependencies, payload: Payload) -> AdministrationResponse:
     """Deregister a cluster from the arbiter by clearing its nodes, addresses and silences.
 
     The history is kept. The next scheduled health check resolves the cluster's open alerts.

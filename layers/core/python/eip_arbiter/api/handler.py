@@ -4,9 +4,8 @@ A request is a JSON object whose `action` field selects an entry of `ACTIONS`. I
 defined in `request.schema.json` and explained in the action's docstring. `events/invoke/` has a
 sample request for each action.
 
-Every response has an `outcome` for scripts and a `message` for people. Any action can return the
-outcome `refused`. An action that writes can also return `unknown`, if DynamoDB did not confirm the
-write.
+`eip_contract.responses` declares the responses. Any action can return the outcome `refused`. An
+action that writes can also return `unknown`, if DynamoDB did not confirm the write.
 """
 
 from __future__ import annotations
@@ -17,6 +16,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from eip_contract.report import SchemaVersionError
+from eip_contract.responses import Response
 from eip_contract.validation import NAME_PATTERN, format_untrusted
 
 from eip_arbiter.api import administration, failover, queries
@@ -43,7 +43,7 @@ class Action:
             action has the outcome `unknown`, because its write might have succeeded.
     """
 
-    run: Callable[[Dependencies, Payload], dict[str, Any]]
+    run: Callable[[Dependencies, Payload], Response]
     is_read_only: bool = False
 
 
@@ -84,7 +84,7 @@ class ApiHandler:
             cluster = name if isinstance(name, str) and NAME_PATTERN.match(name) else None
             telemetry = self.dependencies.arbiter.telemetry
             telemetry.warning("Request refused", cluster=cluster, error=str(error))
-            return error.to_json()
+            return dict(error.to_json())
 
 
 def dispatch(
@@ -114,10 +114,10 @@ def dispatch(
     try:
         for _ in range(MAX_ATTEMPTS - 1):
             with suppress(ConflictError):
-                return action.run(deps, payload)
+                return dict(action.run(deps, payload))
         # The last attempt does not suppress `ConflictError`. That error is a `RefusedError`, so the
         # caller receives a refusal.
-        return action.run(deps, payload)
+        return dict(action.run(deps, payload))
     except SchemaVersionError as error:
         raise RefusedError(str(error)) from error
     except StoreError as error:

@@ -6,7 +6,7 @@ A warning never makes the arbiter refuse a request.
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from eip_contract.responses import ApiWarning
 
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
@@ -15,21 +15,7 @@ from eip_arbiter.health.readiness import list_reachable_reports, unreachable_rea
 NOT_POWERED_OFF = "not_powered_off"
 
 
-class MoveWarning(NamedTuple):
-    """An item of the API's `warnings` field.
-
-    Attributes:
-        code: The kind of risk, for programs.
-        resource: The followed resource whose move has the risk.
-        message: The risk and its remediation, for display.
-    """
-
-    code: str
-    resource: str
-    message: str
-
-
-def list_power_off_warnings(context: RuleContext) -> list[MoveWarning]:
+def list_power_off_warnings(context: RuleContext) -> list[ApiWarning]:
     """Return a warning if a failover might leave the service running on the IP's holder.
 
     There is no such risk if EC2 shows the holder as off, or if the holder is reporting and is in
@@ -48,4 +34,4 @@ def list_power_off_warnings(context: RuleContext) -> list[MoveWarning]:
         f"First confirm that {node.name} ({node.instance_id}) is powered off. Otherwise, the "
         "service can run on both nodes and corrupt its data"
     )
-    return [MoveWarning(NOT_POWERED_OFF, context.address.resource, message)]
+    return [ApiWarning(code=NOT_POWERED_OFF, resource=context.address.resource, message=message)]

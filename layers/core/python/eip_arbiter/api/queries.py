@@ -10,12 +10,24 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any
 
 from eip_contract.address import ElasticIp
 from eip_contract.records import to_map
 from eip_contract.report import ReportRejected
+from eip_contract.responses import (
+    AddressStatus,
+    ClusterSummary,
+    DoctorResponse,
+    FallbackSummary,
+    HistoryResponse,
+    ListEntry,
+    ListResponse,
+    NodeStatus,
+    RequestStatus,
+    StatusResponse,
+)
 from eip_contract.state import ClusterState, Node
+from eip_contract.tags import TAG_CLUSTER, TAG_STACK
 
 from eip_arbiter.api.requests import (
     Dependencies,
@@ -37,15 +49,7 @@ from eip_arbiter.health.readiness import (
     unreachable_reason,
 )
 from eip_arbiter.health.serving import find_node_with_ip
-from eip_arbiter.ports import (
-    TAG_CLUSTER,
-    TAG_STACK,
-    UNAUTHORIZED,
-    Ec2Error,
-    StoreError,
-    TaggedAddress,
-    TagScan,
-)
+from eip_arbiter.ports import UNAUTHORIZED, Ec2Error, StoreError, TaggedAddress, TagScan
 from eip_arbiter.reconciler import dry_runs
 from eip_arbiter.reconciler.loop import find_ec2_faults
 from eip_arbiter.text import build_command, format_age, format_time, format_timestamp, join_names
@@ -60,18 +64,13 @@ Check = tuple[str, bool, str]
 """The result of one `doctor` check: its name, True if it passed, and a message."""
 
 
-def list_clusters(deps: Dependencies, payload: Payload) -> dict[str, Any]:
+def list_clusters(deps: Dependencies, payload: Payload) -> ListResponse:
     """Return a summary of every cluster, starting with the cluster that has the worst problem.
 
     Request fields:
         limit: The maximum number of clusters to return.
         problems: If true, return only the clusters that have a problem.
         zone: Return only the clusters that have, or might have, a node in this Availability Zone.
-
-    Returns:
-        `outcome` ("ok"), `message`, `clusters` (see `_format_list_entry`) and `omitted`. `omitted`
-        counts the clusters that were left out because of `limit` or could not be read in time.
-        `totals` is the end of `message`. It covers all clusters in `zone`, or else the whole fleet.
     """
     limit, zone = payload.fields["limit"], payload.fields.get("zone")
     only_problems = payload.fields.get("problems", False)
@@ -99,25 +98,15 @@ def list_clusters(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     }
 
 
-def get_status(deps: Dependencies, payload: Payload) -> dict[str, Any]:
-    """Return the problems, the floating IPs and the nodes of one cluster.
-
-    Returns:
-        `outcome` ("ok"), `message`, the fields of `format_summary`, and these fields:
-
-        - `version`: The version number of the stored state.
-        - `nodes`: One entry for each confirmed member (see `_format_node`).
-        - `fallback`: Its `state` ("ready", "none", "at_risk" or "unknown"), a `message`, and
-          `last_move`, which is None or has the `node`, the `instance` and the time `at`.
-    """
+def get_status(deps: Dependencies, payload: Payload) -> StatusResponse:
+    """Return the problems, the floating IPs and the nodes of one cluster."""
     state = load_cluster(deps.arbiter.store, payload)
     cluster = deps.checker.check_cluster(state, deps.fleet.read_last_check(state.cluster_id))
-    summary = format_summary(cluster)
     members = keep_confirmed_members(state).verified_nodes.values()
     nodes = sorted(members, key=lambda node: node.name)
     return {
         "outcome": "ok",
-        **summary,
+        **format_summary(cluster),
         "version": state.version,
         "nodes": [_format_node(cluster, node) for node in nodes if cluster.addresses],
         "fallback": _format_fallback(cluster),
@@ -125,18 +114,12 @@ def get_status(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     }
 
 
-def get_history(deps: Dependencies, payload: Payload) -> dict[str, Any]:
+def get_history(deps: Dependencies, payload: Payload) -> HistoryResponse:
     """Return a cluster's latest moves, problems and operator actions, newest first.
 
     Request fields:
         limit: The maximum number of entries to return.
         next_token: The `next_token` of the previous response, to continue with older entries.
-
-    Returns:
-        `outcome` ("ok"), `cluster`, `entries` and `message`. `message` repeats the newest entry.
-        In each entry, `rule` names the cause, which is either a `Reason` or an operator's action.
-        `facts` has the information from the entry's message as separate fields, for scripts.
-        `next_token` is None if there are no older entries.
     """
     limit, start = payload.fields["limit"], payload.fields.get("next_token", "")
     # A new entry is first saved in `state.outbox` and later moved to the history, so both must be
@@ -173,17 +156,13 @@ def get_history(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     }
 
 
-def run_doctor(deps: Dependencies, payload: Payload) -> dict[str, Any]:
+def run_doctor(deps: Dependencies, payload: Payload) -> DoctorResponse:
     """Diagnose one cluster by checking its current tags, routes and permissions in EC2.
 
     The result of the dry runs is stored, so that `status` and the alerts agree with it. For a
     reader, or if EC2 does not respond, the stored results are shown instead.
 
-    Returns:
-        `outcome`, `message`, and `cluster`, `severity` and `problems` as in the `status` action.
-        `checks` lists what else was examined, with the fields `check` (a name), `ok` and `message`.
-        The outcome is "problems" if there is a problem or a failed check, and "ok" otherwise.
-        `warnings` is about the recipients of alerts, and does not affect the outcome.
+    The outcome is "problems" if there is a problem or a failed check, and "ok" otherwise.
     """
     state = load_cluster(deps.arbiter.store, payload)
     result = deps.fleet.read_last_check(state.cluster_id)
@@ -206,7 +185,9 @@ def run_doctor(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     failures += [message for _, ok, message in checks if not ok]
     return {
         "outcome": "problems" if failures else "ok",
-        **{name: format_summary(cluster)[name] for name in ("cluster", "severity", "problems")},
+        "cluster": cluster.cluster_id,
+        "severity": cluster.severity,
+        "problems": [problem.to_json() for problem in cluster.problems],
         "checks": [{"check": name, "ok": ok, "message": message} for name, ok, message in checks],
         "warnings": list(subscriptions),
         "message": " ".join(failures) or cluster.message,
@@ -216,13 +197,8 @@ def run_doctor(deps: Dependencies, payload: Payload) -> dict[str, Any]:
 # Helpers for `list`, `status` and `history`
 
 
-def format_summary(cluster: ClusterHealth) -> dict[str, Any]:
-    """Return the fields that both `list` and `status` report for a cluster.
-
-    `severity` is the severity of the worst problem, or None if there are no problems.
-    `instances` lists all registered instances, including unverified ones. An instance's `zone` is
-    None if unknown.
-    """
+def format_summary(cluster: ClusterHealth) -> ClusterSummary:
+    """Return the fields that both `list` and `status` report for a cluster."""
     nodes = cluster.state.nodes.values() if cluster.state else ()
     needs_only_setup = {problem.kind for problem in cluster.problems} == {"setup"}
     return {
@@ -238,29 +214,14 @@ def format_summary(cluster: ClusterHealth) -> dict[str, Any]:
     }
 
 
-def _format_list_entry(cluster: ClusterHealth) -> dict[str, Any]:
+def _format_list_entry(cluster: ClusterHealth) -> ListEntry:
     """Return a cluster's summary and its node count."""
     node_count = len(cluster.state.verified_nodes) if cluster.state else 0
     return {**format_summary(cluster), "nodes": node_count}
 
 
-def _format_address(cluster: ClusterHealth, health: AddressHealth) -> dict[str, Any]:
-    """Return the status of one floating IP as response fields.
-
-    These fields need an explanation:
-
-    - `private_ip_index`: Which private IP of a node an Elastic IP maps to. None for an overlay IP.
-    - `since`: The time of the last grant or completed move, or None if there has been neither.
-    - `down_since_ms`: When the current outage began, or None if there is none.
-    - `state`: The health of the IP, which is "ok", "at_risk" or "down".
-    - `serving`: Whether the whole service runs on the node that has the IP: "yes", "no", "unknown".
-    - `service`: The names of the service's resources, as far as they are known.
-    - `failover`: Whether a standby node could run the service and get the IP, as "yes", "no" or
-      "unknown". This does not cover quorum and fencing after a failure of the active node.
-    - `phase`: "moving" until EC2 confirms a move, and "settled" otherwise.
-    - `granted_by`: The name of the reason for the current grant.
-    - `now`: The step that the arbiter would take now.
-    """
+def _format_address(cluster: ClusterHealth, health: AddressHealth) -> AddressStatus:
+    """Return the status of one floating IP as response fields."""
     context, address = health.context, health.context.address
     decision = decide(context.state, address.resource, context.policy, context.now_ms)
     since_ms = address.decision.changed_at_ms or None
@@ -288,7 +249,7 @@ def _format_address(cluster: ClusterHealth, health: AddressHealth) -> dict[str, 
     }
 
 
-def _format_fallback(cluster: ClusterHealth) -> dict[str, Any]:
+def _format_fallback(cluster: ClusterHealth) -> FallbackSummary:
     """Return the state of the cluster's fallback and its last reported move as response fields."""
     fallback, last_move = cluster.fallback, None
     if node := fallback.last_mover:
@@ -297,7 +258,7 @@ def _format_fallback(cluster: ClusterHealth) -> dict[str, Any]:
     return {"state": fallback.state, "message": fallback.message, "last_move": last_move}
 
 
-def _format_request(context: RuleContext) -> dict[str, Any] | None:
+def _format_request(context: RuleContext) -> RequestStatus | None:
     """Return the IP's pending failover request as response fields, or None if there is none."""
     # IPs that move together share one failover request, which is stored on `request_address`.
     request = context.request_address.decision.request
@@ -312,31 +273,13 @@ def _format_request(context: RuleContext) -> dict[str, Any] | None:
     }
 
 
-def _format_node(cluster: ClusterHealth, node: Node) -> dict[str, Any]:
-    """Return a node's identity and the contents of its latest report as response fields.
-
-    These fields need an explanation:
-
-    - `role`: Text for display; see `AddressHealth.describe_role`.
-    - `service`: Text for display; see `ClusterHealth.describe_service_on`.
-    - `addresses`: The floating IPs that are on the node.
-    - `interface`: The network interface that receives the floating IPs.
-    - `displaced_elastic_ips`: The Elastic IPs that the node would lose by receiving the cluster's
-      floating IPs. A private IP can have only one Elastic IP, so a floating IP replaces any other.
-    - `private_ips`: The node's private IP for each Elastic IP that has one, by resource name.
-    - `report`: The ID of the latest report, as "incarnation.seq". The incarnation numbers the runs
-      of the node's agent, and `seq` numbers the reports of one run. If the node has never reported,
-      `report` is None and the fields below are omitted.
-    - `silent`: True if the node is unreachable. It is unrelated to the silencing of alerts.
-    - `suspects`: The peers that the node has lost contact with.
-    - `failing`: Why Pacemaker considers the node unhealthy.
-    - `ec2`: The instance state in EC2's last event, such as "stopped". None if there was no event.
-    """
+def _format_node(cluster: ClusterHealth, node: Node) -> NodeStatus:
+    """Return a node's identity and the contents of its latest report as response fields."""
     # The fields that need a context do not depend on its IP, so any IP will do.
     context, report = cluster.addresses[0].context, node.report
     addresses = context.state.addresses.values()
     displaced = {node.displaced_elastic_ip(address.floating_ip) for address in addresses}
-    identity = {
+    identity: NodeStatus = {
         "node": node.name,
         "instance": node.instance_id,
         "role": cluster.describe_role(node),

@@ -9,11 +9,12 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from enum import Enum
 from typing import Any, Protocol
 
 from eip_contract.address import Address
+from eip_contract.responses import ApiWarning, Refusal, RefusalCode
 from eip_contract.state import ClusterState, Node
+from eip_contract.tags import DEFAULT_RESOURCE
 
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.health.checker import FleetReader, HealthChecker
@@ -26,27 +27,6 @@ MAX_ATTEMPTS = 8
 
 Three nodes that report at the same time can cause two or three conflicts in a row.
 """
-
-
-class RefusalCode(Enum):
-    """The reason for a refusal, as a code that clients can act on.
-
-    Attributes:
-        UNKNOWN_CLUSTER: No node of the requested cluster has reported.
-        FORCE_REQUIRED: The target node failed a check that `force` overrides.
-        DRY_RUN_INCONCLUSIVE: EC2 neither allowed nor denied a dry run. `force` overrides this too.
-        ACTIVE_NODE_UNHEALTHY: A switchover found no healthy active node that the target can reach.
-            `force` does not override this, but a failover does not need the active node.
-        UNAVAILABLE: DynamoDB could not be read, so the request was not evaluated.
-        OTHER: Any other reason.
-    """
-
-    UNKNOWN_CLUSTER = "unknown_cluster"
-    FORCE_REQUIRED = "force_required"
-    DRY_RUN_INCONCLUSIVE = "dry_run_inconclusive"
-    ACTIVE_NODE_UNHEALTHY = "active_node_unhealthy"
-    UNAVAILABLE = "unavailable"
-    OTHER = "other"
 
 
 class RefusedError(Exception):
@@ -66,13 +46,9 @@ class RefusedError(Exception):
         super().__init__(f"{reason}; {hint}" if hint else reason)
         self.code, self.reason, self.hint = code, reason, hint
 
-    def to_json(self) -> dict[str, Any]:
-        """Return the API response, which always has the code and the full message.
-
-        If the message has a hint, the response also has the message without that hint, under the
-        key `reason`.
-        """
-        response = {"outcome": "refused", "reason_code": self.code.value, "message": str(self)}
+    def to_json(self) -> Refusal:
+        """Return the API response."""
+        response = Refusal(outcome="refused", reason_code=self.code.value, message=str(self))
         if self.hint:
             response["reason"] = self.reason
         return response
@@ -118,7 +94,7 @@ class Dependencies:
     ec2: Ec2Reader | None
     cli_options: str = ""
     sleep: Callable[[float], None] = time.sleep
-    check_subscriptions: Callable[[], list[dict[str, str]]] = list
+    check_subscriptions: Callable[[], list[ApiWarning]] = list
 
     @property
     def checker(self) -> HealthChecker:
@@ -189,7 +165,7 @@ def find_address(state: ClusterState, resource: str) -> Address:
         RefusedError: The cluster has no floating IP for the resource.
     """
     addresses = state.addresses
-    resource = resource or (next(iter(addresses)) if len(addresses) == 1 else "eip")
+    resource = resource or (next(iter(addresses)) if len(addresses) == 1 else DEFAULT_RESOURCE)
     if resource not in addresses:
         choices = f"; it has {', '.join(sorted(addresses))}" if addresses else ""
         raise RefusedError(f"{state.cluster_id} has no address for {resource!r}{choices}")

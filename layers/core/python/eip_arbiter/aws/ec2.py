@@ -10,19 +10,21 @@ the CloudFormation stack that this code is deployed in.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection
 from functools import partial
-from ipaddress import IPv4Address
 from typing import TYPE_CHECKING, Any, Protocol
 
-from eip_contract.address import (
-    Ec2Observation,
-    ElasticIp,
-    FailureKind,
-    Location,
-    OverlayIp,
-)
+from eip_contract.address import Ec2Observation, ElasticIp, FailureKind, Location, OverlayIp
+from eip_contract.ec2 import get_public_ip, list_private_ips, select_interface
 from eip_contract.state import Node
+from eip_contract.tags import (
+    DEFAULT_RESOURCE,
+    TAG_CLUSTER,
+    TAG_INTERFACE,
+    TAG_RESOURCE,
+    get_tags,
+    read_private_ip_index,
+)
 
 from eip_arbiter.aws.clients import (
     EC2_CONFIG,
@@ -34,12 +36,9 @@ from eip_arbiter.aws.clients import (
     call_with_retry,
 )
 from eip_arbiter.aws.tags import (
-    DEFAULT_RESOURCE,
     list_absent_tags,
-    read_integer,
     read_name,
     read_private_ips,
-    tags_to_dict,
     validate_address_tags,
     validate_instance_tags,
     validate_stack_tag,
@@ -48,10 +47,6 @@ from eip_arbiter.config import EC2_RETRY_WINDOW_SECONDS, Settings
 from eip_arbiter.ports import (
     DEADLINE_TOO_NEAR,
     ROUTES_NOT_CHANGED,
-    TAG_CLUSTER,
-    TAG_INTERFACE,
-    TAG_PRIVATE_IP_INDEX,
-    TAG_RESOURCE,
     UNAUTHORIZED,
     Association,
     Ec2Error,
@@ -64,11 +59,7 @@ from eip_arbiter.ports import (
 if TYPE_CHECKING:
     from botocore.config import Config
     from mypy_boto3_ec2 import EC2Client
-    from mypy_boto3_ec2.type_defs import (
-        AddressTypeDef,
-        InstanceNetworkInterfaceTypeDef,
-        InstanceTypeDef,
-    )
+    from mypy_boto3_ec2.type_defs import AddressTypeDef, InstanceTypeDef
 
     from eip_arbiter.aws.routes import Ec2ClientFactory
 
@@ -215,7 +206,7 @@ class ElasticIpProvider:
         response = call_with_reconnect(self._client.describe_addresses, Filters=[tag_filter])
         by_cluster: dict[str, list[AddressTypeDef]] = {}
         for elastic_ip in response["Addresses"]:
-            cluster = read_name(tags_to_dict(elastic_ip.get("Tags", []))[TAG_CLUSTER])
+            cluster = read_name(get_tags(elastic_ip)[TAG_CLUSTER])
             by_cluster.setdefault(cluster, []).append(elastic_ip)
         return {
             cluster: TaggedAddresses(
@@ -408,12 +399,12 @@ def build_ec2(
 
 def _parse_address(elastic_ip: AddressTypeDef, stack: str) -> TaggedAddress:
     """Convert a DescribeAddresses entry to a `TaggedAddress`, and validate its tags for `stack`."""
-    tags = tags_to_dict(elastic_ip.get("Tags", []))
+    tags = get_tags(elastic_ip)
     interface_id = elastic_ip.get("NetworkInterfaceId")
     return TaggedAddress(
         resource=tags.get(TAG_RESOURCE) or DEFAULT_RESOURCE,
-        floating_ip=ElasticIp(elastic_ip["AllocationId"], read_integer(tags, TAG_PRIVATE_IP_INDEX)),
-        ip=_get_public_ip(elastic_ip),
+        floating_ip=ElasticIp(elastic_ip["AllocationId"], read_private_ip_index(elastic_ip)),
+        ip=get_public_ip(elastic_ip),
         absent_tags=list_absent_tags(tags),
         tag_errors=validate_stack_tag(tags, stack) or validate_address_tags(tags),
         observed=Ec2Observation(
@@ -434,31 +425,23 @@ def _parse_association(elastic_ip: AddressTypeDef) -> Association | None:
     )
 
 
-def _get_public_ip(description: Mapping[str, Any]) -> str:
-    """Return the public IP in EC2's description of an address or an association.
-
-    In an AWS Wavelength Zone, EC2 returns a carrier IP instead of a public IP.
-    """
-    return str(description.get("PublicIp") or description.get("CarrierIp", ""))
-
-
 def _parse_node(instance: InstanceTypeDef) -> tuple[str, Node] | None:
     """Convert a DescribeInstances entry to its cluster ID ("" if it is untagged) and a `Node`.
 
     Return None if the instance is terminated or has no network interface.
     """
-    tags = tags_to_dict(instance.get("Tags", []))
+    tags = get_tags(instance)
     interfaces = instance.get("NetworkInterfaces", [])
     # A terminated instance normally has no interfaces. AWS does not guarantee that, so the
     # instance's state is checked too.
     if not interfaces or instance.get("State", {}).get("Name") == "terminated":
         return None
-    selected = _select_interface(interfaces, tags.get(TAG_INTERFACE))
+    selected = select_interface(instance, tags.get(TAG_INTERFACE))
     interface_ids = {interface["NetworkInterfaceId"] for interface in interfaces}
     return read_name(tags.get(TAG_CLUSTER, "")), Node(
         instance_id=instance["InstanceId"],
         interface_id=selected["NetworkInterfaceId"],
-        private_ips=_list_private_ips(selected),
+        private_ips=list_private_ips(selected),
         tagged_private_ips=read_private_ips(tags),
         tag_keys=tuple(tags),
         attached_interface_ids=tuple(interface_ids),
@@ -468,7 +451,7 @@ def _parse_node(instance: InstanceTypeDef) -> tuple[str, Node] | None:
         zone=instance.get("Placement", {}).get("AvailabilityZone", ""),
         tag_errors=validate_instance_tags(tags, interface_ids, selected["NetworkInterfaceId"]),
         own_elastic_ips={
-            private_ip["PrivateIpAddress"]: _get_public_ip(private_ip["Association"])
+            private_ip["PrivateIpAddress"]: get_public_ip(private_ip["Association"])
             for interface in interfaces
             for private_ip in interface.get("PrivateIpAddresses", [])
             # Keep only private IPs that have an Elastic IP. A public IP that EC2 assigned
@@ -476,35 +459,3 @@ def _parse_node(instance: InstanceTypeDef) -> tuple[str, Node] | None:
             if private_ip.get("Association", {}).get("IpOwnerId", _AWS_OWNER_ID) != _AWS_OWNER_ID
         },
     )
-
-
-def _list_private_ips(interface: InstanceNetworkInterfaceTypeDef) -> tuple[str, ...]:
-    """Return the interface's primary private IP, followed by the others in numeric order.
-
-    EC2 lists the IPs in no particular order. `choose_private_ips` falls back on this order for a
-    new node, so the order must be stable.
-    """
-    private_ips = {entry["PrivateIpAddress"] for entry in interface.get("PrivateIpAddresses", [])}
-    primary = interface.get("PrivateIpAddress")
-    if primary is None:
-        return ()  # The interface is IPv6-only, so it cannot receive an Elastic IP.
-    return (primary, *sorted(private_ips - {primary}, key=IPv4Address))
-
-
-def _select_interface(
-    interfaces: Sequence[InstanceNetworkInterfaceTypeDef], preferred_id: str | None
-) -> InstanceNetworkInterfaceTypeDef:
-    """Return the interface with `preferred_id`, or the primary interface if there is no match."""
-    for interface in interfaces:
-        if interface["NetworkInterfaceId"] == preferred_id:
-            return interface
-    return min(interfaces, key=_get_attachment_order)
-
-
-def _get_attachment_order(interface: InstanceNetworkInterfaceTypeDef) -> tuple[int, int]:
-    """Return (network card index, device index), a sort key that puts the primary interface first.
-
-    The device index alone is not enough, because each network card can have a device 0.
-    """
-    attachment = interface.get("Attachment", {})
-    return attachment.get("NetworkCardIndex", 0), attachment.get("DeviceIndex", 0)

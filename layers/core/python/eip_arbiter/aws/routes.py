@@ -25,7 +25,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from concurrent.futures import Executor, ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from ipaddress import ip_address, ip_network
+from ipaddress import ip_network
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -33,14 +33,24 @@ import boto3
 from botocore.config import Config
 from botocore.session import Session
 from eip_contract.address import Ec2Observation, FailureKind, Location, OverlayIp
+from eip_contract.ec2 import DESTINATION_KEYS, find_vpc_block
+from eip_contract.tags import (
+    DEFAULT_RESOURCE,
+    TAG_PREFIX,
+    TAG_RESOURCE,
+    TAG_ROUTE_PREFIX,
+    TAG_ROUTES,
+    TAG_STACK,
+    RouteDeclaration,
+    get_tags,
+    read_route_declarations,
+)
 
 from eip_arbiter.aws.clients import call_dry_run, call_once, call_paginated, call_with_reconnect
 from eip_arbiter.aws.tags import (
-    DEFAULT_RESOURCE,
     INVALID_NAME,
     list_absent_tags,
     read_name,
-    tags_to_dict,
     validate_address_tags,
     validate_stack_tag,
 )
@@ -48,8 +58,6 @@ from eip_arbiter.config import EC2_CALL_MS, EC2_CONNECT_SECONDS, EC2_READ_SECOND
 from eip_arbiter.ports import (
     DEADLINE_TOO_NEAR,
     ROUTES_NOT_CHANGED,
-    TAG_RESOURCE,
-    TAG_STACK,
     Association,
     Ec2Error,
     TaggedAddress,
@@ -60,14 +68,6 @@ if TYPE_CHECKING:
     from mypy_boto3_ec2 import EC2Client
     from mypy_boto3_ec2.type_defs import RouteTableTypeDef, RouteTypeDef
 
-TAG_ROUTES = "eip-arbiter:routes"
-"""The tag that permits the arbiter to change a table's routes. Its value is ignored.
-
-The keys of the tags that declare overlay IPs vary with the destination. An IAM policy cannot match
-such keys, so the policy checks this fixed key instead.
-"""
-ROUTE_TAG_PREFIX = "eip-arbiter:route:"
-"""The start of the tag key that declares an overlay IP. The route's destination follows."""
 MAX_PARALLEL_CALLS = 50
 """The most tables to change in parallel. EC2 allows an account a burst of this many calls."""
 MISSING_ROUTE_CODES = ("InvalidParameterValue", "InvalidRoute.NotFound")
@@ -77,8 +77,6 @@ _MAX_FILTER_VALUES = 200
 """The most filter values that EC2 accepts in one Describe call."""
 _OPTION_KEYS = (TAG_RESOURCE, TAG_STACK)
 """The Elastic IP tags that are also valid as options in a route tag."""
-_DESTINATION_KEYS = ("DestinationCidrBlock", "DestinationIpv6CidrBlock", "DestinationPrefixListId")
-"""The fields in which EC2 can return a route's destination."""
 _STS_CONFIG = Config(connect_timeout=0.5, read_timeout=1, retries={"total_max_attempts": 1})
 """Short timeouts and no retries, so that a move does not wait for an unresponsive STS.
 
@@ -112,12 +110,10 @@ class RouteTag:
     options: Mapping[str, str] = field(default_factory=dict)
 
     @classmethod
-    def parse(cls, value: str) -> RouteTag:
-        """Parse a tag value of the form `CLUSTER [NAME=VALUE ...]`."""
-        cluster, *options = value.split()
-        pairs = (option.partition("=") for option in options)
-        settings = {f"eip-arbiter:{read_name(name)}": setting for name, _, setting in pairs}
-        return cls(read_name(cluster), settings)
+    def from_declaration(cls, declaration: RouteDeclaration) -> RouteTag:
+        """Return the tag, with `INVALID_NAME` instead of each invalid name."""
+        options = {TAG_PREFIX + read_name(name): text for name, text in declaration.options.items()}
+        return cls(read_name(declaration.cluster), options)
 
     @property
     def resource(self) -> str:
@@ -133,7 +129,7 @@ class RouteTag:
         if not _is_movable_destination(destination):
             errors.append("the destination must be a /32, a /128 or a prefix list")
         if unknown := [key for key in self.options if key not in _OPTION_KEYS]:
-            # Name the first unknown option, without the "eip-arbiter:" prefix that `parse` added.
+            # Name the first unknown option, without the prefix that `from_declaration` added.
             errors.append(f"the route tag has the unknown option {unknown[0].rpartition(':')[2]}")
         errors.append(validate_address_tags(self.options))
         return "; ".join(filter(None, errors))
@@ -162,7 +158,7 @@ class TaggedOverlayIp:
         """Describe why the overlay IP's declaration is invalid, or return "" if it is valid."""
         destination = self.overlay.destination
         if any(tag != self.tags[0] for tag in self.tags):
-            return f"the route tables have different values for tag {ROUTE_TAG_PREFIX}{destination}"
+            return f"the route tables have different values for tag {TAG_ROUTE_PREFIX}{destination}"
         tag_errors = self.tags[0].validate(destination)
         return tag_errors or _validate_outside_vpc(destination, self.tables[0])
 
@@ -200,9 +196,9 @@ class TaggedOverlayIp:
         """Return the missing tag keys of each table that has a route to the IP, by table ID."""
         destination, untagged = self.overlay.destination, {}
         for table in vpc_tables:
-            missing = [] if TAG_ROUTES in tags_to_dict(table.get("Tags", [])) else [TAG_ROUTES]
+            missing = [] if TAG_ROUTES in get_tags(table) else [TAG_ROUTES]
             if destination not in parse_route_tags(table):
-                missing.append(ROUTE_TAG_PREFIX + destination)
+                missing.append(TAG_ROUTE_PREFIX + destination)
             if missing and _find_route(table, destination):
                 untagged[table["RouteTableId"]] = tuple(missing)
         return untagged
@@ -302,7 +298,7 @@ class RouteProvider:
         if table_ids:
             self._update_tables(overlay, table_ids, interface_id, deadline, may_create)
         if undeclared_ids:
-            tag = f"{ROUTE_TAG_PREFIX}{overlay.destination}={overlay.cluster_id}"
+            tag = f"{TAG_ROUTE_PREFIX}{overlay.destination}={overlay.cluster_id}"
             message = f"tag {tag} is missing or names another stack on {', '.join(undeclared_ids)}"
             raise Ec2Error(ROUTES_NOT_CHANGED, message, FailureKind.REJECTED)
         return interface_id
@@ -570,9 +566,8 @@ def find_overlay_ips(tables: Iterable[RouteTableTypeDef]) -> Iterator[TaggedOver
 def parse_route_tags(table: RouteTableTypeDef) -> dict[str, RouteTag]:
     """Return a table's route tags by destination. Tags with a blank value are ignored."""
     return {
-        _normalize_destination(key.removeprefix(ROUTE_TAG_PREFIX)): RouteTag.parse(value)
-        for key, value in tags_to_dict(table.get("Tags", [])).items()
-        if key.startswith(ROUTE_TAG_PREFIX) and value.strip()
+        _normalize_destination(destination): RouteTag.from_declaration(declaration)
+        for destination, declaration in read_route_declarations(table).items()
     }
 
 
@@ -617,19 +612,9 @@ def _is_movable_destination(destination: str) -> bool:
 
 
 def _validate_outside_vpc(destination: str, table: RouteTableTypeDef) -> str:
-    """Return an error message if the destination is inside the VPC's CIDR range, and "" otherwise.
-
-    EC2 does not accept a route to a single address in that range. The VPC's ranges are taken from
-    the table's routes that have the target "local". Prefix lists are not checked.
-    """
-    if destination.startswith("pl-"):
-        return ""
-    ip = ip_address(destination.partition("/")[0])
-    for route in table.get("Routes", []):
-        block = route.get("DestinationCidrBlock") or route.get("DestinationIpv6CidrBlock")
-        if route.get("GatewayId") == "local" and block and ip in ip_network(block):
-            return f"an overlay IP must be outside the VPC's CIDR range {block}"
-    return ""
+    """Return an error message if the destination is inside the VPC's CIDR range, or else ""."""
+    block = find_vpc_block(destination, table)
+    return f"an overlay IP must be outside the VPC's CIDR range {block}" if block else ""
 
 
 # Inspection of routes.
@@ -662,7 +647,7 @@ def _get_route_target(table: RouteTableTypeDef, destination: str) -> str:
 def _find_route(table: RouteTableTypeDef, destination: str) -> RouteTypeDef | None:
     """Return the table's route for exactly this destination, or None if it has no such route."""
     for route in table.get("Routes", []):
-        if any(route.get(key) == destination for key in _DESTINATION_KEYS):
+        if any(route.get(key) == destination for key in DESTINATION_KEYS):
             return route
     return None
 

@@ -11,15 +11,16 @@ import shlex
 from typing import Any
 
 from botocore.exceptions import BotoCoreError, ClientError
+from eip_contract.responses import ApiWarning
 
 from eip_arbiter.config import Settings
 from eip_arbiter.text import quote_untrusted
 
 
-def check_subscriptions(sns: Any, settings: Settings) -> list[dict[str, str]]:
+def check_subscriptions(sns: Any, settings: Settings) -> list[ApiWarning]:
     """Return items for the `warnings` field of `doctor`. A failed call is also a warning."""
 
-    def warn(code: str, message: str) -> dict[str, str]:
+    def warn(code: str, message: str) -> ApiWarning:
         return {"code": code, "resource": "", "message": message}
 
     try:

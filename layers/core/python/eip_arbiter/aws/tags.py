@@ -1,4 +1,4 @@
-"""Parse and validate the values of the EC2 tags that configure a cluster.
+"""Validate the values of the EC2 tags that `eip_contract.tags` defines.
 
 Operators tag instances and floating IPs to assign them to a cluster. The `read_*` functions return
 a default for an invalid value. The `validate_*` functions describe each invalid value for alerts
@@ -7,46 +7,26 @@ and for the `doctor` commands, so that a default never replaces a typo unnoticed
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Mapping
 
-from eip_contract.validation import IPV4_PATTERN, NAME_PATTERN, format_untrusted
-
-from eip_arbiter.ports import (
+from eip_contract.tags import (
+    DEFAULT_RESOURCE,
     TAG_INTERFACE,
     TAG_PRIVATE_IP_INDEX,
     TAG_PRIVATE_IP_PREFIX,
     TAG_RESOURCE,
     TAG_STACK,
+    is_valid_integer,
 )
+from eip_contract.validation import IPV4_PATTERN, NAME_PATTERN, format_untrusted
 
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
-
-    from mypy_boto3_ec2.type_defs import TagTypeDef
-
-DEFAULT_RESOURCE = "eip"
-"""The Pacemaker resource that a floating IP follows if the IP has no `TAG_RESOURCE`."""
 INVALID_NAME = "(invalid)"
 """Replaces an invalid name from a tag, so that the tag's text reaches no message or command."""
-
-_MAX_INTEGER_DIGITS = 6
-"""The most digits in a numeric tag, which is more than any index needs."""
-
-
-def tags_to_dict(tags: Sequence[TagTypeDef]) -> dict[str, str]:
-    """Convert a list of tags from an EC2 response to a dictionary."""
-    return {tag["Key"]: tag.get("Value", "") for tag in tags}
 
 
 def read_name(value: str) -> str:
     """Return a name from a tag, or `INVALID_NAME` if the name is neither valid nor empty."""
     return value if not value or NAME_PATTERN.match(value) else INVALID_NAME
-
-
-def read_integer(tags: Mapping[str, str], key: str) -> int:
-    """Return a tag's value as a non-negative integer, or 0 if the tag is missing or invalid."""
-    value = tags.get(key, "")
-    return int(value) if _is_valid_integer(value) else 0
 
 
 def list_absent_tags(tags: Mapping[str, str]) -> tuple[str, ...]:
@@ -100,7 +80,7 @@ def validate_address_tags(tags: Mapping[str, str]) -> str:
     """
     errors = {}
     # A missing or empty tag is valid, so each check substitutes a valid value for it.
-    if not _is_valid_integer(tags.get(TAG_PRIVATE_IP_INDEX) or "0"):
+    if not is_valid_integer(tags.get(TAG_PRIVATE_IP_INDEX) or "0"):
         errors[TAG_PRIVATE_IP_INDEX] = "which is not an integer from 0 to 999999"
     if not NAME_PATTERN.match(tags.get(TAG_RESOURCE) or DEFAULT_RESOURCE):
         errors[TAG_RESOURCE] = "which is not a valid resource name"
@@ -112,11 +92,6 @@ def validate_stack_tag(tags: Mapping[str, str], stack: str) -> str:
     if tags.get(TAG_STACK, stack) == stack:
         return ""
     return _format_errors(tags, {TAG_STACK: f"but this stack is {stack}"})
-
-
-def _is_valid_integer(value: str) -> bool:
-    """Return True if the value consists of ASCII digits only and is not too long."""
-    return value.isascii() and value.isdecimal() and len(value) <= _MAX_INTEGER_DIGITS
 
 
 def _format_errors(tags: Mapping[str, str], errors: Mapping[str, str]) -> str:

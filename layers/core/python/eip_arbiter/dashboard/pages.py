@@ -12,6 +12,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from eip_contract.tags import DEFAULT_RESOURCE
+
 from eip_arbiter.dashboard.components import (
     Element,
     element,
@@ -32,12 +34,7 @@ from eip_arbiter.health.models import (
 )
 from eip_arbiter.health.serving import find_node_with_ip
 from eip_arbiter.ports import StoreError, Telemetry
-from eip_arbiter.text import (
-    MANUAL_MOVE_ADVICE,
-    format_age,
-    format_deadline,
-    format_time,
-)
+from eip_arbiter.text import MANUAL_MOVE_ADVICE, format_age, format_deadline, format_time
 
 DESCRIPTION = """\
 ## EIP Arbiter
@@ -270,8 +267,8 @@ def _summarize_problems(cluster: ClusterHealth) -> str:
 def _list_address_cells(health: AddressHealth) -> list[str]:
     """Return the cells of `ADDRESS_COLUMNS` for one floating IP."""
     address, node = health.context.address, find_node_with_ip(health.context)
-    # The resource's name is shown only if it differs from the default name, which is "eip".
-    ip = address.ip if address.resource == "eip" else f"{address.ip} ({address.resource})"
+    # The resource's name is shown only if it differs from the default name.
+    ip = address.ip if address.resource == DEFAULT_RESOURCE else address.label
     serving = element("span", health.serving, class_=SERVING_CLASSES[health.serving])
     return [ip, element("div", node.name if node else "none", class_="node"), serving]
 

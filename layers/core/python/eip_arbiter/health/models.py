@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Protocol
 
+from eip_contract.responses import ProblemStatus
 from eip_contract.state import Node
 
 from eip_arbiter.ports import FloatingIps, TagScan
@@ -75,11 +76,8 @@ class Problem:
         """Return the message followed by the details."""
         return f"{self.message} {self.details}".rstrip()
 
-    def to_json(self) -> dict[str, Any]:
-        """Return the problem as it appears in API responses and events.
-
-        `events/problem-opened.schema.json` describes the fields.
-        """
+    def to_json(self) -> ProblemStatus:
+        """Return the problem as it appears in API responses and events."""
         return {
             "key": self.key,
             "kind": self.kind,

@@ -18,6 +18,7 @@ from eip_contract.address import FailoverRequest
 from eip_contract.report import RequestState
 from eip_contract.service import ServiceState
 from eip_contract.state import ClusterState, Node
+from eip_contract.tags import TAG_CLUSTER
 
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
@@ -29,7 +30,7 @@ from eip_arbiter.health.fallback_status import list_fallback_faults
 from eip_arbiter.health.models import CRITICAL, DOWN, INFO, WARNING, CheckResult, Problem
 from eip_arbiter.health.outages import describe_resource_state
 from eip_arbiter.health.serving import find_ungranted_node, is_resource_deleted
-from eip_arbiter.ports import TAG_CLUSTER, UNAUTHORIZED
+from eip_arbiter.ports import UNAUTHORIZED
 from eip_arbiter.text import format_deadline, join_names, sanitize
 
 URGENT_GRACE_MS = 15_000

@@ -25,6 +25,7 @@ from eip_contract.report import (
     ResourceState,
 )
 from eip_contract.state import ClusterState, LastReport, Node
+from eip_contract.tags import TAG_ROUTE_PREFIX, TAG_ROUTES
 
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
@@ -321,7 +322,7 @@ def describe_untagged_address(address: Address) -> Fact:
     """Return which tag is missing if the search by tag does not find a floating IP."""
     overlay = address.floating_ip
     if isinstance(overlay, OverlayIp):
-        keys = f"eip-arbiter:routes or eip-arbiter:route:{overlay.destination}"
+        keys = f"{TAG_ROUTES} or {TAG_ROUTE_PREFIX}{overlay.destination}"
         text = f"{address.ip} has lost its {keys} tag on {join_names(overlay.route_table_ids)}"
     else:
         text = f"{address.ip} has lost its eip-arbiter:cluster tag or was released"

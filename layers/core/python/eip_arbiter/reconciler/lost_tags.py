@@ -12,16 +12,16 @@ from dataclasses import replace
 
 from eip_contract.address import ElasticIp
 from eip_contract.state import ClusterState, Node
-
-from eip_arbiter.health.models import CheckResult
-from eip_arbiter.ports import (
+from eip_contract.tags import (
     TAG_INSTANCE_ARN,
     TAG_PRIVATE_IP_INDEX,
     TAG_PRIVATE_IP_PREFIX,
     TAG_RESOURCE,
     TAG_STACK,
-    TaggedAddresses,
 )
+
+from eip_arbiter.health.models import CheckResult
+from eip_arbiter.ports import TaggedAddresses
 
 
 def update_lost_tags(

@@ -1,4 +1,4 @@
-"""The permissions for the fallback, in which a node moves a floating IP while the arbiter is down.
+"""Decide whether a cluster has the fallback, and plan the changes to its fallback policies.
 
 Each cluster has its own inline policy on its nodes' IAM roles. That policy is also the record of
 the user's choice: a cluster that has joined and has no such policy has no fallback. A tag would be
@@ -16,14 +16,10 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from eip_arbiter_cli.account import (
-    TAG_CLUSTER,
-    Account,
-    Ec2Object,
-    PreconditionError,
-    format_instance,
-    get_tags,
-)
+from eip_contract.ec2 import Ec2Object
+from eip_contract.tags import TAG_CLUSTER, get_tags
+
+from eip_arbiter_cli.account import Account, PreconditionError, format_instance
 from eip_arbiter_cli.client import AccessDeniedError, CommandError
 from eip_arbiter_cli.fallback_policy import POLICY_PREFIX, build_policy, get_policy_name
 
