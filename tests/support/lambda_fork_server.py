@@ -1,8 +1,8 @@
 """Starts the emulator's Lambda processes from a server that has already loaded boto3.
 
-Importing boto3 and parsing its API models takes most of a cold start, and the tests cause hundreds
-of cold starts. The server does that work once and forks for each execution environment. The new
-process runs the real runtime client, which imports the function's own code and layers as usual.
+Importing the libraries and parsing boto3's API models takes most of a cold start, and the tests
+cause many cold starts. The server does that work once and forks for each execution environment. The
+new process runs the real runtime client, which imports the function's own code and layers as usual.
 The demo and the benchmarks do not use this server, so they have normal cold starts.
 """
 
@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import functools
 import gc
+import importlib
 import json
 import os
 import runpy
@@ -23,6 +24,8 @@ from pathlib import Path
 from typing import Any
 
 _MAX_REQUEST_BYTES = 65_536
+# The runtime client must not be in this list, because it reads the environment when it is imported.
+_PRELOADED_MODULES = ("aws_lambda_powertools", "fastjsonschema")
 
 
 class ForkedProcess:
@@ -100,6 +103,8 @@ def _run_environment(request: bytes, output: int, status: int) -> None:
 
 def main() -> None:
     """Serve requests on standard input, which is a socket, until the other side closes it."""
+    for name in _PRELOADED_MODULES:
+        importlib.import_module(name)
     _load_api_models()
     gc.freeze()  # A garbage collection in a forked process would copy all shared memory pages.
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # The kernel then reaps the child processes.

@@ -10,9 +10,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from cfnlint.schema.manager import (  # type: ignore[import-untyped]
-    PROVIDER_SCHEMA_MANAGER,
-)
 
 from tests import ROOT
 from tools.lab.emulator.translate import Translation
@@ -23,7 +20,12 @@ IRREPLACEABLE = ("Table", "Bus", "AlertTopic")
 
 def create_only(resource_type: str) -> set[str]:
     """Return the properties whose change replaces the resource, per CloudFormation's schema."""
-    schema = PROVIDER_SCHEMA_MANAGER.get_resource_schema("eu-central-1", resource_type).schema
+    # This import is slow, and every worker would repeat it during the collection.
+    from cfnlint.schema import manager  # type: ignore[import-untyped]  # noqa: PLC0415
+
+    schema = manager.PROVIDER_SCHEMA_MANAGER.get_resource_schema(
+        "eu-central-1", resource_type
+    ).schema
     pointers = [*schema["createOnlyProperties"], *schema.get("conditionalCreateOnlyProperties", ())]
     return {pointer.split("/")[2] for pointer in pointers}
 

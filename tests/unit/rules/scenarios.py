@@ -102,7 +102,7 @@ def load_scenarios(folder: Path = SCENARIO_FOLDER) -> dict[str, Scenario]:
     """
     raw: dict[str, dict[str, Any]] = {}
     for path in sorted(folder.glob("*.yaml")):
-        for entry in yaml.safe_load(path.read_text(encoding="utf-8")):
+        for entry in yaml.load(path.read_text(encoding="utf-8"), yaml.CSafeLoader):
             name = entry.get("name")
             if not isinstance(name, str) or name in raw:
                 raise ScenarioError(
