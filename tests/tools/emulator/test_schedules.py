@@ -83,8 +83,8 @@ def test_old_schedule_stops_when_rule_is_rescheduled(fast_aws: AwsEmulator) -> N
     url = sqs.create_queue(QueueName="later")["QueueUrl"]
     arn = f"arn:aws:sqs:{fast_aws.region}:{fast_aws.account_id}:later"
     events.put_rule(Name="later", ScheduleExpression="rate(1 minute)")
-    events.put_targets(Rule="later", Targets=[{"Id": "1", "Arn": arn}])
     events.put_rule(Name="later", ScheduleExpression="rate(1 day)")
-    receive_events(fast_aws, url)
+    # The target comes last, so that no earlier event can still be on its way to the queue.
+    events.put_targets(Rule="later", Targets=[{"Id": "1", "Arn": arn}])
     time.sleep(4 * MINUTE_SECONDS)
     assert receive_events(fast_aws, url) == []
