@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 import gc
 import os
 import signal
@@ -11,7 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.fast_replace import replace
 from tests.support.lambda_fork_server import ForkedProcess
 from tests.support.profiles import register_profiles
 from tools.lab.cluster.sandbox import set_session_priority
@@ -20,7 +18,6 @@ from tools.lab.emulator import runtime
 register_profiles()
 pytest.register_assert_rewrite("tests.cluster.harness")
 runtime.start_process = ForkedProcess  # type: ignore[assignment]
-dataclasses.replace = replace  # This must precede the first import of the agent.
 gc.set_threshold(50_000)  # The imports and the collection create many objects, but little garbage.
 
 TESTS = Path(__file__).parent
