@@ -185,7 +185,7 @@ def test_service_has_the_worst_state_of_its_parts(cluster: OfflineCluster, case:
     assert f"{instance.state} {instance.resource}".strip() == expected
 
 
-ON_N1 = {"n1": "started"}
+ON_N1 = {"n1": "running"}
 GUEST = "<primitive id='vm' class='ocf' provider='pacemaker' type='remote'/>"
 RESOURCE_STATES = {
     "primitive": ("eip", build(EIP), ON_N1),
@@ -197,7 +197,7 @@ RESOURCE_STATES = {
         build(group(EIP, APP), n1=started("eip") + op_history("app", rc=1)),
         {"n1": "failed"},
     ),
-    "clone": ("c", build(clone(EIP), n2=started("eip")), {**ON_N1, "n2": "started"}),
+    "clone": ("c", build(clone(EIP), n2=started("eip")), {**ON_N1, "n2": "running"}),
     "unique clone": ("c", build(clone(EIP, "globally-unique=true"), n1=started("eip:0")), ON_N1),
     "cloned group": ("web", build(clone(group(EIP, APP)), n1=started("eip", "app")), ON_N1),
     "promotable clone": ("c", build(database(), n1=PRIMARY, n2=REPLICA), ON_N1),
@@ -208,7 +208,7 @@ RESOURCE_STATES = {
         build(database(), n1=add_pending(REPLICA.replace("start", "stop"), "db", "start")),
         {},
     ),
-    "duplicate": ("eip", build(EIP, n2=started("eip")), {**ON_N1, "n2": "started"}),
+    "duplicate": ("eip", build(EIP, n2=started("eip")), {**ON_N1, "n2": "running"}),
     "failed duplicate": ("eip", build(EIP, n2=op_history("eip", rc=1)), {**ON_N1, "n2": "failed"}),
 }
 

@@ -69,7 +69,7 @@ def test_report_is_valid_whatever_a_resource_is_called(name: str) -> None:
     node.request()
     node.set_service(
         parts=("eip", name),
-        resource_states={"n1": "started"},
+        resource_states={"n1": ServiceState.RUNNING},
         instances={"n1": ServiceInstance("n1", ServiceState.FAILED, name)},
         failures={"n1": (Failure(name, is_start=True),)},
     )
