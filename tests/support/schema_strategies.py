@@ -64,7 +64,7 @@ def _object(schema: dict[str, Any]) -> st.SearchStrategy[Any]:
     )
     if not isinstance(schema.get("additionalProperties"), dict):
         return named
-    names = _strings_matching(schema["propertyNames"]["pattern"])
+    names = _allowed_by(schema["propertyNames"]).filter(lambda name: isinstance(name, str))
     others = st.dictionaries(
         names, _allowed_by(schema["additionalProperties"]), max_size=schema["maxProperties"]
     )

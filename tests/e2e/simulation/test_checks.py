@@ -55,7 +55,7 @@ def raising(error: Exception) -> Patch:
 def keep_term(grant: Any) -> Any:
     def patched(context: Any, choice: Any) -> Any:
         step = grant(context, choice)
-        return replace(step, address=replace(step.address, term=context.address.term))
+        return replace(step, address=step.address.with_decision(term=context.address.decision.term))
 
     return patched
 
@@ -72,8 +72,8 @@ def conflict_with_reports(write: Any) -> Any:
 
 def use_other_node(move: Any) -> Any:
     def patched(arbiter: Any, state: Any, address: Any) -> Any:
-        other = next(each for each in state.nodes if each != address.holder)
-        return move(arbiter, state, replace(address, holder=other))
+        other = next(each for each in state.nodes if each != address.decision.holder)
+        return move(arbiter, state, address.with_decision(holder=other))
 
     return patched
 
@@ -100,10 +100,14 @@ def trust_any_disk(storage_class: Any) -> Any:
     def create(settings: Any, own_id: str) -> Any:
         (path,) = Path(settings.state_dir).iterdir()
         original_id = json.loads(path.read_text())["owner"][0]
-        status = storage_class(settings, original_id).load().status
-        nodes = {**status.nodes, own_id: status.node(original_id)}
+        saved = storage_class(settings, original_id).load()
+        state = saved.arbiter_state
+        nodes = {**state.nodes, own_id: replace(state.nodes[original_id], instance_id=own_id)}
+        membership = replace(state.membership, members=(*state.membership.members, own_id))
         storage = storage_class(settings, own_id)
-        storage.save(SavedState(replace(status, nodes=nodes, members=(*status.members, own_id))))
+        storage.save(
+            replace(saved, arbiter_state=replace(state, nodes=nodes, membership=membership))
+        )
         return storage
 
     return create

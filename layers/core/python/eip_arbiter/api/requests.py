@@ -63,7 +63,7 @@ class UnavailableError(RefusedError):
 
     def __init__(self, reason: str) -> None:
         super().__init__(f"{reason}. {MANUAL_MOVE_ADVICE}", RefusalCode.UNAVAILABLE)
-        self.reason = reason
+        self.reason, self.hint = reason, MANUAL_MOVE_ADVICE
 
 
 class FleetStore(FleetReader, Protocol):
