@@ -15,6 +15,7 @@ from eip_contract.state import Node
 
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.liveness import ASSOCIATION_DELAY_MS
+from eip_arbiter.facts import Cause, Fact
 from eip_arbiter.text import quote_untrusted
 
 REQUEST_READ_TIMEOUT_MS = 20_000
@@ -37,7 +38,7 @@ class RequestEnd:
     reason: str
 
 
-def target_refusal_reason(context: RuleContext, target: Node, *, force: bool) -> str | None:
+def target_refusal_reason(context: RuleContext, target: Node, *, force: bool) -> Fact | None:
     """Return why a node cannot be the target of a failover request, or None if it can.
 
     The reason is a phrase that follows the node's name.
@@ -53,13 +54,11 @@ def target_refusal_reason(context: RuleContext, target: Node, *, force: bool) ->
                 and peer.report
                 and peer.report.quorate
             ):
-                return f"does not have quorum, but {peer.name} does"
+                return Fact(Cause.NO_QUORUM, f"does not have quorum, but {peer.name} does")
     if force:
         states = (NodeState.ONLINE, NodeState.STANDBY)
-        reason = context.unavailable_reason(target, states, allow_unhealthy=True)
-    else:
-        reason = context.unavailable_reason(target) or context.unsuitable_reason(target)
-    return reason.text if reason else None
+        return context.unavailable_reason(target, states, allow_unhealthy=True)
+    return context.unavailable_reason(target) or context.unsuitable_reason(target)
 
 
 def is_group_served_by(context: RuleContext, target: Node) -> bool:
@@ -128,7 +127,7 @@ def build_failback_request(
 
 def _find_failure_reason(
     context: RuleContext, request: FailoverRequest, target: Node
-) -> str | None:
+) -> Fact | str | None:
     """Return why a pending failover request cannot succeed, or None if it still can.
 
     The reason is a phrase that follows the target's name.
