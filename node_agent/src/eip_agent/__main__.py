@@ -144,8 +144,8 @@ def _add_setup_command(commands: Subparsers) -> None:
     parser.add_argument(
         "--allow-dummy",
         action="store_true",
-        help="replace a resource agent that starts after a promotion, although clients can then "
-        "reach an instance that is not promoted",
+        help="confirm that the database starts read-only, so that a Dummy may replace a resource "
+        "agent that starts after its promotion",
     )
 
 

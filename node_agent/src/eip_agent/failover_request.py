@@ -99,12 +99,13 @@ def find_blocker(snapshot: Snapshot, request: IncomingRequest) -> str:
 
 def _find_scheduler_blocker(snapshot: Snapshot, request: IncomingRequest) -> str:
     name, node = request.resource, snapshot.cluster.node_name
+    # A simulation runs no resource agent, so it can be wrong. Red health is a fact.
+    if request.force and not snapshot.cluster.health_failures:
+        return ""
     if not is_prediction_current(snapshot, request):
         return "Pacemaker's scheduler has not responded"
     could_run = snapshot.prediction.could_run.get(name)
-    # With red health, the ban would probably just stop the service.
-    may_override = request.force and not snapshot.cluster.health_failures
-    if could_run is None and not may_override:
+    if could_run is None:
         return f"it is unknown whether Pacemaker would run {name} on {node}; see eip-agent doctor"
     if could_run is False:
         return f"Pacemaker would not run {name} on {node}; see eip-agent doctor"

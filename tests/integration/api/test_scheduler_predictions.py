@@ -38,6 +38,15 @@ def test_failover_to_a_banned_node_requires_force(cluster: Cluster, local: Local
     assert local.request_failover(cluster, force=True)["outcome"] == "accepted"
 
 
+@pytest.mark.parametrize(("could_run", "codes"), [(False, ["may_stay_down"]), (True, [])])
+def test_forced_preview_warns_if_it_overrides_the_prediction(
+    cluster: Cluster, local: LocalArbiter, could_run: bool, codes: list[str]
+) -> None:
+    report_prediction(cluster, local, could_run=could_run)
+    preview = local.request_failover(cluster, force=True, dry_run=True)
+    assert [warning["code"] for warning in preview["warnings"]] == codes
+
+
 def test_claim_is_granted_regardless_of_the_prediction(
     cluster: Cluster, local: LocalArbiter
 ) -> None:

@@ -136,13 +136,13 @@ class FakeCluster:
         self._settled_cib = self.path.read_text()
 
     def read(self) -> ET.Element:
-        return ET.parse(self.path).getroot()  # noqa: S314 - the test's own file
+        return runner.parse_xml(self.path.read_text(), "the test")
 
     def edit(self, xpath: str, **attributes: str) -> None:
         """Set attributes of the first matching element."""
         cib = self.read()
         cib.findall(xpath)[0].attrib.update(attributes)
-        self.path.write_bytes(ET.tostring(cib))
+        self.path.write_text(ET.tostring(cib, "unicode"))
 
     def get_values(self, xpath: str) -> dict[str, str]:
         """Return the name-value pairs in the matching sets. The first value of a name wins."""
@@ -217,13 +217,14 @@ class FakeCluster:
                 cib = self.read()
                 for parent in cib.iter("lrm_resources"):
                     parent[:] = [history for history in parent if history.get("id") != name]
-                self.path.write_bytes(ET.tostring(cib))
+                self.path.write_text(ET.tostring(cib, "unicode"))
             case _:
                 assert command[0] == "cibadmin"
                 run_real_command(*command, timeout_seconds=60)
 
 
 def _describe(element: ET.Element, indent: str = "") -> Iterator[str]:
-    yield f"{indent}{element.tag} {sorted(element.items())}"
+    is_comment = not isinstance(element.tag, str)
+    yield f"{indent}{element.text if is_comment else element.tag} {sorted(element.items())}"
     for child in element:
         yield from _describe(child, f"{indent}  ")

@@ -181,9 +181,17 @@ def test_forced_request_clears_obstacles_once_and_overrides_an_unknown_predictio
     assert node.run(5).changes == [CLEAR, BEGIN]
 
 
-def test_forced_request_does_not_override_a_negative_prediction() -> None:
+def test_forced_request_overrides_a_negative_prediction() -> None:
     node = Node()
     node.prediction = False
+    node.request(force=True)
+    assert node.run(5).changes == [CLEAR, BEGIN]
+
+
+def test_forced_request_does_not_override_a_negative_prediction_if_health_is_red() -> None:
+    node = Node()
+    node.prediction = False
+    node.set_cluster(health_failures=("red",))
     node.request(force=True)
     assert node.run(5).changes == [CLEAR]
     node.prediction = True

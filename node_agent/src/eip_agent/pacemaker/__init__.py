@@ -2,6 +2,7 @@
 
     manager: Implements `eip_agent.cluster.ClusterManager` with the modules below.
     cib: The configuration: which resources make up a service.
+    movers: The resources whose agents move a floating IP themselves.
     crm_mon: The status: where each resource runs.
     services: Combines both into the `Cluster` that the agent uses.
     constraints: The agent's own location constraints.

@@ -17,16 +17,11 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
-STOCK_AGENTS = {
-    "awseip": ("elastic_ip",),
-    "aws-vpc-move-ip": ("ip", "address"),
-    "heartbeat:eip": ("elastic_ip",),
-}
-"""The resource agents that move a floating IP themselves, with the parameters for that IP."""
 PROMOTED_ROLES = ("Promoted", "Master")
 UNPROMOTED_ROLES = ("Unpromoted", "Slave")
+TRUE_VALUES = ("true", "yes", "on", "1", "y")
 FALSE_VALUES = ("false", "no", "off", "0", "n")
-"""The spellings of false that Pacemaker accepts."""
+"""The spellings of true and false that Pacemaker accepts."""
 _INFINITY = 1_000_000
 _DEFAULT_TIMEOUT = "20s"
 """The timeout that Pacemaker applies to an operation that has none."""
@@ -63,12 +58,14 @@ class Configuration:
         self._parts: dict[str, list[str]] = {}
         # The parts of clones, with the number of nodes on which each may be promoted.
         self._promoted_max: dict[str, float] = {}
+        # The parts of clones, with the number of nodes on which each may serve.
+        self._node_limits: dict[str, float] = {}
         # For each part: what belongs on its node, what it cannot run without, and what must move
         # for it to move.
         self._together: dict[str, set[str]] = defaultdict(set)
         self._needs: dict[str, set[str]] = defaultdict(set)
         self._follows: dict[str, set[str]] = defaultdict(set)
-        for top_level in cib.iterfind("configuration/resources/*"):
+        for top_level in cib.iterfind("configuration/resources/*[@id]"):
             if top_level.tag != "template":
                 self._add_resource(top_level)
         self._add_orders()
@@ -102,18 +99,26 @@ class Configuration:
         parts = _find_reachable(self.expand(name), self._follows)
         return list(dict.fromkeys(self.top_levels[part] for part in parts))
 
-    def find_stock_agents(self) -> dict[str, set[str]]:
-        """Return the primitives whose resource agents move an IP, each with the IPs it names."""
-        resources = self.cib.findall("configuration/resources//*[@id]")
-        templates = {each.get("id"): each for each in resources if each.tag == "template"}
-        ips_by_primitive = {}
-        for primitive in (each for each in resources if each.tag == "primitive"):
-            definition = templates.get(primitive.get("template"), primitive)
-            if parameters := STOCK_AGENTS.get(identify_agent(definition)):
-                pairs = (*primitive.iter("nvpair"), *definition.iter("nvpair"))
-                ips = {pair.get("value", "") for pair in pairs if pair.get("name") in parameters}
-                ips_by_primitive[primitive.attrib["id"]] = ips - {""}
-        return ips_by_primitive
+    def find_movable(self, name: str) -> list[str]:
+        """Return the top-level resources that a move of a resource's service must ban.
+
+        These are the anchors, and every other part that runs on a single node. Otherwise such a
+        part would stay behind, and whatever is colocated with both it and an anchor would stop.
+        """
+        parts = (part for part in self.find_service(name) if self._node_limits.get(part, 1) == 1)
+        top_levels = (self.top_levels[part] for part in parts)
+        return list(dict.fromkeys((*self.find_anchors(name), *top_levels)))
+
+    def is_cloned(self, part: str) -> bool:
+        """Return True if a part belongs to a clone."""
+        return part in self._promoted_max
+
+    def get_definition(self, primitive: ET.Element) -> ET.Element:
+        """Return the element that names a primitive's agent: its template, or the primitive."""
+        template_id = primitive.get("template")
+        path = f"configuration/resources/template[@id='{template_id}']"
+        template = self.cib.find(path) if template_id else None
+        return primitive if template is None else template
 
     def find_monitor_seconds(self, part: str) -> float:
         """Return the seconds that a monitor can take to detect a part's failure, or 0 without one.
@@ -165,10 +170,11 @@ class Configuration:
                         edges[later].add(earlier)
                         edges[earlier].add(later)
         if top_level.tag in ("clone", "master"):
-            pairs = top_level.iterfind("meta_attributes/nvpair")
-            limits = (p for p in pairs if p.get("name") in ("promoted-max", "master-max"))
-            promoted_max = max((_parse_score(each.get("value", "")) for each in limits), default=1)
-            self._promoted_max.update(dict.fromkeys(self._parts[top_id], promoted_max))
+            promoted_max = _get_limit(top_level, ("promoted-max", "master-max"), default=1)
+            clone_max = _get_limit(top_level, ("clone-max",), default=_INFINITY)
+            for part in self._parts[top_id]:
+                self._promoted_max[part] = promoted_max
+                self._node_limits[part] = promoted_max if part in self.promotable else clone_max
 
     def _add_orders(self) -> None:
         for order in self.cib.iterfind("configuration/constraints/rsc_order"):
@@ -228,13 +234,13 @@ class Configuration:
             parts = (part for entry in element for part in self.expand(entry.get("id", "")))
             members = [(part, element.get("role", "")) for part in parts]
             if element.get("sequential") not in FALSE_VALUES:
-                set_score = _parse_score(element.get("score", score))
+                set_score = parse_score(element.get("score", score))
                 for earlier, later in zip(members, members[1:]):
                     yield _Dependency(*later, *earlier, set_score)
             sets.insert(0 if is_order else len(sets), members)
         for dependents, primaries in zip(sets, sets[1:]):
             for dependent, primary in itertools.product(dependents, primaries):
-                yield _Dependency(*dependent, *primary, _parse_score(score))
+                yield _Dependency(*dependent, *primary, parse_score(score))
 
     def _list_resource_sets(self, constraint: ET.Element) -> Iterator[ET.Element]:
         for element in constraint.iterfind("resource_set"):
@@ -244,20 +250,15 @@ class Configuration:
                 yield element
 
 
-def identify_agent(definition: ET.Element) -> str:
-    """Return the name under which `STOCK_AGENTS` would list a primitive's or template's agent.
-
-    That is usually the type, because vendors ship the same agents under their own providers. A
-    generic type such as `eip` identifies an agent only together with its provider.
-    """
-    qualified = f"{definition.get('provider')}:{definition.get('type')}"
-    return qualified if qualified in STOCK_AGENTS else definition.get("type", "")
-
-
 def get_property(cib: ET.Element, name: str) -> str:
     """Return the value of a cluster property, or "" if it is not set."""
     pair = cib.find(f"configuration/crm_config//nvpair[@name='{name}']")
     return "" if pair is None else pair.get("value", "")
+
+
+def get_schema_version(cib: ET.Element) -> list[int]:
+    """Return the numbers in the name of the CIB's schema. The list is empty for "none"."""
+    return [int(number) for number in re.findall("[0-9]+", cib.get("validate-with", ""))]
 
 
 def find_probed(cib: ET.Element) -> set[tuple[str, str]] | None:
@@ -283,13 +284,13 @@ def find_failed_at(cib: ET.Element, part: str, node: str) -> float:
     name = re.compile(rf"last-failure-{re.escape(part)}(:[0-9]+)?#")
     pairs = cib.iterfind(f"status/node_state[@uname='{node}']/transient_attributes//nvpair")
     values = (pair.get("value", "") for pair in pairs if name.match(pair.get("name", "")))
-    return max(map(_parse_score, values), default=0.0)
+    return max(map(parse_score, values), default=0.0)
 
 
 def find_started_at(cib: ET.Element, part: str, node: str) -> float:
     """Return when a part's last start or promotion on a node ended, in Unix seconds, or 0."""
     ends = (
-        _parse_score(op.get("last-rc-change", "")) + _parse_score(op.get("exec-time", "")) / 1000
+        parse_score(op.get("last-rc-change", "")) + parse_score(op.get("exec-time", "")) / 1000
         for history in cib.iterfind(f"status/node_state[@uname='{node}']/lrm//lrm_resource")
         if history.attrib["id"].partition(":")[0] == part
         for op in history
@@ -317,6 +318,11 @@ def parse_duration(text: str) -> float:
     )
 
 
+def _get_limit(clone: ET.Element, names: Collection[str], *, default: float) -> float:
+    pairs = (each for each in clone.iterfind("meta_attributes/nvpair") if each.get("name") in names)
+    return max((parse_score(pair.get("value", "")) for pair in pairs), default=default)
+
+
 def _get_option(operation: ET.Element, name: str, default: str) -> str:
     pair = operation.find(f"meta_attributes/nvpair[@name='{name}']")
     return operation.get(name, default if pair is None else pair.get("value", ""))
@@ -333,6 +339,6 @@ def _find_reachable(origins: Iterable[str], edges: Mapping[str, set[str]]) -> li
     return found
 
 
-def _parse_score(text: str) -> float:
+def parse_score(text: str) -> float:
     """Convert a Pacemaker score to a number. Return 0 if the text is invalid."""
     return float(text) if re.fullmatch(r"[+-]?([0-9]+|INFINITY)", text) else 0

@@ -7,13 +7,12 @@ docs/internals/switchover.md has the reasons for each detail.
 
 from __future__ import annotations
 
-import re
 import time
 import xml.etree.ElementTree as ET
 from collections.abc import Collection
 from typing import NamedTuple
 
-from eip_agent.pacemaker.cib import Configuration
+from eip_agent.pacemaker.cib import Configuration, get_schema_version
 
 MOVE_PREFIX = "eip-arbiter-move-"
 """The prefix of the IDs of the constraints that move a service for a failover request."""
@@ -100,9 +99,9 @@ def build_move(
 ) -> Edit:
     """Return the edit that moves a followed resource's service. `unix_time` is the current time."""
     bans = []
-    for anchor in configuration.find_anchors(name):
-        promotable = [p for p in configuration.expand(anchor) if p in configuration.promotable]
-        conditions = {anchor: {"attribute": "#uname", "operation": "ne", "value": target}}
+    for top_level in configuration.find_movable(name):
+        promotable = [p for p in configuration.expand(top_level) if p in configuration.promotable]
+        conditions = {top_level: {"attribute": "#uname", "operation": "ne", "value": target}}
         # If no agent removes the ban after a refused promotion, Pacemaker retries that promotion.
         # The retry has no demotion in its transition, so the resource agent would not refuse it.
         is_new = {"operation": "gte", "type": "number", "value": str(int(unix_time))}
@@ -113,7 +112,7 @@ def build_move(
             }
         for suffix, condition in conditions.items():
             # The ID does not depend on the request, so two requests never ban all nodes together.
-            ban = ET.Element("rsc_location", id=MOVE_PREFIX + suffix, rsc=anchor)
+            ban = ET.Element("rsc_location", id=MOVE_PREFIX + suffix, rsc=top_level)
             rule = _build_rule(f"{MOVE_PREFIX}{suffix}.{request_id}", condition, unix_time)
             if promotable:  # Pacemaker would ignore a role on the constraint.
                 rule.set("role", _get_promoted_role(configuration.cib))
@@ -153,5 +152,5 @@ def _list_ids(prefix: str, configuration: Configuration, name: str, suffix: str 
 
 def _get_promoted_role(cib: ET.Element) -> str:
     """Return the name of the promoted role. CIB schemas before 3.7 accept only the old name."""
-    version = [int(number) for number in re.findall("[0-9]+", cib.get("validate-with", ""))]
+    version = get_schema_version(cib)
     return "Master" if version and version < [3, 7] else "Promoted"

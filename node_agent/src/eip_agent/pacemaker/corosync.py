@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
 import re
 import socket
 import struct
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from eip_contract.report import QuorumMode
@@ -61,6 +62,16 @@ def read_quorum_mode() -> QuorumMode:
     return QuorumMode.TWO_NODE if "2Node" in flags[1].split() else QuorumMode.MAJORITY
 
 
+def _load_libcfg(load: Callable[[str], Any]) -> Any:
+    """Load the library of Corosync 3 or else that of Corosync 2, or raise `OSError`."""
+    try:
+        return load("libcfg.so.7")
+    except OSError:
+        with contextlib.suppress(OSError):
+            return load("libcfg.so.6")
+        raise
+
+
 class Links:
     """A connection via libcfg. Use it from one thread, which blocks while Corosync hangs.
 
@@ -68,31 +79,36 @@ class Links:
     failover still works, but takes longer.
 
     Attributes:
-        error: Why the library cannot be used, or "".
+        is_supported: False if this version of Corosync does not show its links.
+        error: Why the library cannot be loaded, or "".
     """
 
     def __init__(self) -> None:
-        self.error = ""
+        self.is_supported, self.error = True, ""
         self._handle: Any = None
         self._query_started_at = math.inf
         try:
             # With an old libffi, this import needs memory that the systemd unit denies.
             import ctypes  # noqa: PLC0415
 
-            self._ctypes, self._libcfg = ctypes, ctypes.CDLL("libcfg.so.7")
-            self._get_node_status = self._libcfg.corosync_cfg_node_status_get
+            self._ctypes, self._libcfg = ctypes, _load_libcfg(ctypes.CDLL)
             self._buffer = ctypes.create_string_buffer(_NODE_STATUS_BYTES)
-        except (OSError, AttributeError, MemoryError) as error:
+            self._get_node_status = self._libcfg.corosync_cfg_node_status_get
+        except AttributeError:  # Corosync 3.1 added the function.
+            self.is_supported = False
+        except (OSError, MemoryError) as error:
             self.error = (
-                f"cannot load Corosync's library libcfg.so.7 ({error}), so a failover takes a few "
-                "seconds longer. Install Corosync 3.1 or later, and restart the agent"
+                f"cannot load Corosync's library libcfg ({error}), so a failover takes a few "
+                "seconds longer"
             )
 
     def find_unreachable(self, members: Mapping[str, int]) -> frozenset[str]:
-        """Return the members whose links are all down. Without Corosync, the result is empty.
+        """Return the members whose links are all down.
+
+        The result is empty if Corosync is not running, or does not show its links.
 
         Raises:
-            ClusterError: The library is missing or too old.
+            ClusterError: The library cannot be loaded.
         """
         if self.error:
             raise ClusterError(self.error)
@@ -107,7 +123,7 @@ class Links:
         return max(0.0, time.monotonic() - self._query_started_at)
 
     def _query(self, members: Mapping[str, int]) -> frozenset[str]:
-        if not members or not self._connect():
+        if not (self.is_supported and members and self._connect()):
             return frozenset()
         unreachable = set()
         for name, node_id in members.items():

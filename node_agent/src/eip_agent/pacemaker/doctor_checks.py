@@ -9,17 +9,17 @@ import os
 import re
 import tempfile
 import xml.etree.ElementTree as ET
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from eip_contract.report import FencingState
 
 from eip_agent.cluster import Cluster, ClusterError
 from eip_agent.config import Settings
 from eip_agent.finding import Finding, Level
-from eip_agent.pacemaker import manager, runner, scheduler
+from eip_agent.pacemaker import corosync, manager, runner, scheduler
 from eip_agent.pacemaker.cib import get_property
 from eip_agent.pacemaker.services import ClusterView
-from eip_agent.pacemaker.setup import SetupError, edits, plan
+from eip_agent.pacemaker.setup import SetupError, checks, edits, plan
 
 _FENCING_PHRASES = {
     FencingState.FAILED: "has failed to fence",
@@ -48,6 +48,8 @@ def run_checks(
     votes = _read_votes()
     yield from check_resources(cluster)
     yield from check_setup(view, cluster, ips, os.path.join(settings.run_dir, manager.ALERT_PIPE))
+    yield from _run_remote_node_check(view, settings.resources)
+    yield from check_links(corosync.Links())
     yield from check_fencing(cib, cluster)
     yield from check_replication(view, cluster, votes)
     yield check_quorum(cib, cluster, votes)
@@ -61,6 +63,23 @@ def run_checks(
             yield Finding(Level.WARNING, "Scheduler", message, "Run: crm_simulate --live-check")
         else:
             yield check_placement(crm_mon, cluster, name, could_run=could_run)
+
+
+def _run_remote_node_check(view: ClusterView, resources: Iterable[str]) -> Iterator[Finding]:
+    try:
+        checks.check_no_remote_host(scheduler.find_remote_hosts(view, resources))
+    except SetupError as error:
+        yield Finding(Level.FAILURE, "Remote nodes", str(error), "Run: crm_mon -1rL")
+    except (ClusterError, OSError) as error:
+        message = f"cannot tell whether a remote node could run a service: {error}"
+        yield Finding(Level.WARNING, "Remote nodes", message, "Run: crm_simulate --live-check")
+
+
+def check_links(links: corosync.Links) -> Iterator[Finding]:
+    """Note that Corosync is too old to show its links. The daemon reports any other error."""
+    if not links.is_supported:
+        message = "Corosync before 3.1 does not show its links, so a failover takes longer"
+        yield Finding(Level.NOTE, "Corosync", message)
 
 
 def _read_votes() -> tuple[int, int] | None:
@@ -95,7 +114,7 @@ def check_setup(
         return
     movers = [
         name
-        for name, named_ips in view.configuration.find_stock_agents().items()
+        for name, named_ips in view.movers.items()
         if name in cluster.services or named_ips.intersection(ips.values())
     ]
     for name in movers:
@@ -103,7 +122,7 @@ def check_setup(
         yield Finding(Level.FAILURE, check, message, remediation)
     if movers or any(service.error for service in cluster.services.values()):
         return
-    # Without a stock agent to replace, the plan does not depend on knowing every IP.
+    # Without a mover to replace, the plan does not depend on knowing every IP.
     all_ips = {name: ips.get(name, "") for name in cluster.services}
     try:
         remaining = plan.plan_setup(view, cluster, all_ips, pipe, allow_dummy=True)
@@ -112,9 +131,9 @@ def check_setup(
         return
     for change in remaining.changes:
         yield Finding(Level.WARNING, check, f"this step is missing: {change}", remediation)
-    for message in (*remaining.notes, *remaining.warnings):
-        yield Finding(Level.WARNING, check, message, f"{remediation} --dry-run")
-    if not (remaining.changes or remaining.notes or remaining.warnings):
+    for warning in remaining.warnings:
+        yield Finding(Level.WARNING, check, warning, f"{remediation} --dry-run")
+    if not remaining.changes and not remaining.warnings:
         yield Finding(Level.OK, check, "eip-agent setup has nothing to change")
 
 

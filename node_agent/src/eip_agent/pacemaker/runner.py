@@ -73,8 +73,12 @@ def query_status(environment: Mapping[str, str] | None = None) -> ET.Element:
 
 
 def parse_xml(text: str, program: str) -> ET.Element:
-    """Parse a program's output, or raise `ClusterError`."""
+    """Parse a program's output, or raise `ClusterError`.
+
+    Comments are kept, because Pacemaker counts them when it applies a patch at a position.
+    """
+    parser = ET.XMLParser(target=ET.TreeBuilder(insert_comments=True))  # noqa: S314
     try:
-        return ET.fromstring(text)  # noqa: S314 - trusted output of Pacemaker
+        return ET.fromstring(text, parser)  # noqa: S314 - trusted output of Pacemaker
     except ET.ParseError as error:
         raise ClusterError(f"{program}: the output is not XML: {error}") from error

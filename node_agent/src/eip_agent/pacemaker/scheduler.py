@@ -5,8 +5,10 @@ from __future__ import annotations
 import contextlib
 import copy
 import os
+import tempfile
 import time
 import xml.etree.ElementTree as ET
+from collections.abc import Callable, Iterable
 
 from eip_contract.service import ServiceState
 
@@ -38,22 +40,49 @@ def could_run(view: ClusterView, name: str, node: str, folder: str) -> bool:
     """
     if error := view.build_cluster(node, [name]).services[name].error:
         raise ClusterError(error)
+
+    def is_served(result: ClusterView) -> bool:
+        service = result.build_cluster(node, [name]).services[name]
+        complete = (ServiceState.RUNNING, ServiceState.DISABLED)
+        return node in service.active_on and service.instances[node].state in complete
+
+    return _simulate(_add_move(view.configuration, name, node), is_served, folder)
+
+
+def find_remote_hosts(view: ClusterView, names: Iterable[str]) -> dict[str, str]:
+    """Return a remote node for each followed resource that would run there as a last resort.
+
+    Raises:
+        ClusterError: A simulation has failed.
+    """
+    with tempfile.TemporaryDirectory(prefix="eip-agent-") as folder:
+        return {
+            name: node
+            for name in names
+            if name in view.configuration.top_levels
+            for node in view.remote_nodes
+            if _could_run_remotely(view, name, node, folder)
+        }
+
+
+def _could_run_remotely(view: ClusterView, name: str, node: str, folder: str) -> bool:
+    cib = _add_move(view.configuration, name, node)
+    return _simulate(cib, lambda result: result.is_active(name, node), folder)
+
+
+def _simulate(cib: ET.Element, is_reached: Callable[[ClusterView], bool], folder: str) -> bool:
+    """Run the scheduler on a CIB, and return True as soon as a transition reaches a goal."""
     path = os.path.join(folder, "simulation.xml")
     # An operator's shadow CIB would take precedence over `CIB_file`.
     environment = {"CIB_file": path, "CIB_shadow": "", "CIB_shadow_dir": folder, "TMPDIR": folder}
     simulate = ("crm_simulate", "--simulate", f"--xml-file={path}", f"--save-output={path}")
     try:
-        ET.ElementTree(_add_move(view.configuration, name, node)).write(path, encoding="utf-8")
+        ET.ElementTree(cib).write(path, encoding="utf-8")
         for _ in range(_MAX_TRANSITIONS):
             runner.run(*simulate, timeout_seconds=_TIMEOUT_SECONDS, environment=environment)
             with open(path, encoding="utf-8") as file:
-                cib = runner.parse_xml(file.read(), "crm_simulate")
-            result = ClusterView(cib, runner.query_status(environment))
-            service = result.build_cluster(node, [name]).services[name]
-            if node in service.active_on and service.instances[node].state in (
-                ServiceState.RUNNING,
-                ServiceState.DISABLED,
-            ):
+                result = runner.parse_xml(file.read(), "crm_simulate")
+            if is_reached(ClusterView(result, runner.query_status(environment))):
                 return True
         return False
     finally:

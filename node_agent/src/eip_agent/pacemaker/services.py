@@ -19,6 +19,7 @@ from eip_agent.pacemaker.cib import (
     get_property,
 )
 from eip_agent.pacemaker.crm_mon import ResourceStatus, parse_nodes
+from eip_agent.pacemaker.movers import find_movers
 
 _STATES_WORST_FIRST = (
     ServiceState.FAILED,
@@ -40,6 +41,8 @@ class ClusterView:
     Attributes:
         configuration: The resources and their dependencies.
         status: The state of each primitive on each node.
+        movers: The primitives whose agents move a floating IP, each with the IPs that it names.
+        remote_nodes: The names of the remote nodes and guest nodes, which cannot run the agent.
     """
 
     def __init__(self, cib: ET.Element, crm_mon: ET.Element) -> None:
@@ -49,7 +52,9 @@ class ClusterView:
         disabled = self.status.disabled
         self._disabled = disabled | self.configuration.find_dependents(disabled)
         self._probed = find_probed(cib)
-        self._stock_agents = self.configuration.find_stock_agents()
+        self.movers = find_movers(self.configuration)
+        remotes = crm_mon.iterfind("nodes/node[@type='remote']")
+        self.remote_nodes = sorted(node.attrib["name"] for node in remotes)
         self._bans = constraints.parse_bans(cib)
 
     def build_cluster(self, node_name: str, resources: Iterable[str]) -> Cluster:
@@ -67,7 +72,7 @@ class ClusterView:
             # Until a lost node is fenced, Pacemaker only assumes that its resources still run.
             services={each: self._build_service(each, cluster.members) for each in resources},
             moves=self._list_moves(self._bans),
-            externally_moved_ips=frozenset().union(*self._stock_agents.values()),
+            externally_moved_ips=frozenset().union(*self.movers.values()),
         )
 
     def _build_service(self, name: str, members: Collection[str]) -> Service:
@@ -82,7 +87,6 @@ class ClusterView:
             for node, state in states.items()
             if state != ServiceState.STOPPED
         }
-        bundle = next((part for part in parts if part in configuration.bundles), "")
         return Service(
             parts=tuple(parts),
             anchor=anchors[-1],
@@ -95,9 +99,23 @@ class ClusterView:
             failures={node: self._list_failures(parts, node) for node in members},
             moves=self._list_moves([ban for ban in self._bans if ban.resource in anchors]),
             preferred_node=constraints.get_preferred_node(configuration.cib, anchors[-1]),
-            moves_ip=name in self._stock_agents,
-            error=bundle and f"the service includes {bundle}, and bundles are not supported",
+            moves_ip=name in self.movers,
+            error=self._find_unsupported_part(name, parts),
         )
+
+    def _find_unsupported_part(self, name: str, parts: Collection[str]) -> str:
+        """Return why the agent cannot follow a resource with these parts, or ""."""
+        for bundle in sorted(self.configuration.bundles.intersection(parts)):
+            return f"the service includes {bundle}, and bundles are not supported"
+        for node in self.remote_nodes:
+            if self.is_active(name, node):
+                return f"{name} runs on {node}, and remote nodes are not supported"
+        return ""
+
+    def is_active(self, name: str, node: str) -> bool:
+        """Return True if a resource is started or promoted on a node, which may be remote."""
+        states = (self.status.get_state(part, node) for part in self.configuration.expand(name))
+        return any(state not in _INACTIVE_STATES for state in states)
 
     def _get_resource_state(self, parts: list[str], node: str) -> ServiceState:
         """Return one of `Service.resource_states`, `STOPPED`, or `UNPROMOTED` in a promotion."""

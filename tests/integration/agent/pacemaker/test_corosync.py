@@ -9,7 +9,9 @@ from typing import Any
 
 import pytest
 from eip_agent.cluster import ClusterError
+from eip_agent.finding import Level
 from eip_agent.pacemaker import corosync
+from eip_agent.pacemaker.doctor_checks import check_links
 
 from tests import ROOT
 from tests.support.agent.fake_commands import FakeCommands
@@ -65,9 +67,30 @@ def test_library_is_not_called_while_corosync_is_stopped(
     assert (corosync.Links().find_unreachable(MEMBERS), library.connections) == (frozenset(), 0)
 
 
-def test_library_without_the_query_is_a_clear_error(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ctypes.CDLL", lambda _name: object())
-    with pytest.raises(ClusterError, match=r"Install Corosync 3\.1 or later"):
+def install_libraries(monkeypatch: pytest.MonkeyPatch, *names: str) -> None:
+    """Let only these libraries exist. None of them has the query of the links."""
+
+    def load(name: str) -> object:
+        if name not in names:
+            raise OSError(f"{name}: no such file")
+        return object()
+
+    monkeypatch.setattr("ctypes.CDLL", load)
+
+
+@pytest.mark.parametrize("name", ["libcfg.so.6", "libcfg.so.7"], ids=["Corosync 2", "Corosync 3.0"])
+def test_corosync_without_the_query_is_a_note_and_not_an_error(
+    monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    install_libraries(monkeypatch, name)
+    links = corosync.Links()
+    assert links.find_unreachable(MEMBERS) == frozenset()
+    assert [finding.level for finding in check_links(links)] == [Level.NOTE]
+
+
+def test_missing_library_is_a_clear_error(monkeypatch: pytest.MonkeyPatch) -> None:
+    install_libraries(monkeypatch)
+    with pytest.raises(ClusterError, match=r"libcfg\.so\.7: no such file"):
         corosync.Links().find_unreachable(MEMBERS)
 
 

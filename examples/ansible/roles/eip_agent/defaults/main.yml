@@ -22,5 +22,5 @@ eip_agent_guard_users: []
 # awseip or a similar resource agent, setup needs the agent on all nodes of the cluster.
 eip_agent_pacemaker: true
 
-# Pass --allow-dummy to `eip-agent setup`. Read about that option in `man eip-agent` first.
+# Confirm that the database starts read-only. Read about --allow-dummy in `man eip-agent` first.
 eip_agent_allow_dummy: false

@@ -7,12 +7,17 @@ A warning never makes the arbiter refuse a request.
 from __future__ import annotations
 
 from eip_contract.responses import ApiWarning
+from eip_contract.state import Node
 
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
-from eip_arbiter.health.readiness import list_reachable_reports, unreachable_reason
+from eip_arbiter.health.readiness import (
+    get_reported_resource,
+    list_reachable_reports,
+    unreachable_reason,
+)
 
-NOT_POWERED_OFF = "not_powered_off"
+NOT_POWERED_OFF, MAY_STAY_DOWN = "not_powered_off", "may_stay_down"
 
 
 def list_power_off_warnings(context: RuleContext) -> list[ApiWarning]:
@@ -35,3 +40,17 @@ def list_power_off_warnings(context: RuleContext) -> list[ApiWarning]:
         "service can run on both nodes and corrupt its data"
     )
     return [ApiWarning(code=NOT_POWERED_OFF, resource=context.address.resource, message=message)]
+
+
+def list_prediction_warnings(context: RuleContext, target: Node) -> list[ApiWarning]:
+    """Return a warning if a forced request overrides the prediction of Pacemaker's scheduler."""
+    for ip_context in map(context.for_address, context.group):
+        if get_reported_resource(ip_context, target).could_run is False:
+            resource = ip_context.address.resource
+            message = (
+                f"Pacemaker's scheduler predicts that {resource} would not run on {target.name}, "
+                "and a forced request ignores that. If the prediction is still right after the "
+                "cleanup, the service stops and can stay down until the request has failed"
+            )
+            return [ApiWarning(code=MAY_STAY_DOWN, resource=resource, message=message)]
+    return []

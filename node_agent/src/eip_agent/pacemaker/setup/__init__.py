@@ -7,7 +7,8 @@
     command: Reads the cluster, asks the operator, and runs the plan. Only this module does I/O.
 
 Terms:
-    stock agent: A resource agent that moves a floating IP itself, such as `awseip`.
+    stock agent: A published resource agent that moves a floating IP itself, such as `awseip`.
+    mover: A resource with a stock agent, or with a home-made agent that an operator has marked.
     swap: The change of a resource's agent, under the same ID and without a restart.
 """
 

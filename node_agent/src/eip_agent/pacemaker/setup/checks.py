@@ -8,20 +8,22 @@ import xml.etree.ElementTree as ET
 from collections.abc import Collection, Iterator, Mapping
 
 from eip_agent.cluster import Cluster
-from eip_agent.pacemaker.cib import FALSE_VALUES, Configuration
+from eip_agent.pacemaker import movers
+from eip_agent.pacemaker.cib import FALSE_VALUES, Configuration, get_schema_version
+from eip_agent.pacemaker.movers import MOVES_IP_ATTRIBUTE
+from eip_agent.pacemaker.services import ClusterView
 from eip_agent.pacemaker.setup import NotReadyError, SetupError
-from eip_agent.pacemaker.setup.definitions import find_primitives
+from eip_agent.pacemaker.setup.definitions import find_primitives, is_replacement
 
-MOVES_IP_ATTRIBUTE = "eip-agent-moves-ip"
-"""The meta attribute that an operator sets to false if setup wrongly suspects a resource."""
-
-_IP_USING_AGENTS = (
-    *("IPaddr", "IPaddr2", "IPv6addr", "IPsrcaddr", "Route", "SendArp", "ping", "portblock"),
-    *("aws-vpc-route53", "dnsupdate", "named", "Dummy", "MailTo", "apache", "nginx", "remote"),
-    *("Filesystem", "exportfs", "iSCSITarget", "iscsi", "nfsnotify", "nfsserver"),
-    *("mariadb", "mysql", "pgsql", "pgsqlms", "docker", "podman"),
+_FIRST_SCHEMA_WITH_ALERTS = [2, 5]
+_AWS_AGENTS = ("awsvip", "aws-vpc-route53", *movers.STOCK_AGENTS)
+_AWS_CALL = re.compile(r"\bboto3\b|\baws(?:cli)?\b.*\b(?:ec2|route53)\s+[a-z]+-", re.IGNORECASE)
+_DISK_AGENTS = ("drbd",)
+"""The promotable agents to which clients do not connect. An unpromoted disk cannot be written."""
+_KEEP_RUNNING = (
+    "Do not disable or delete it, because that can stop the service. Remove the move of the IP "
+    "from its script instead. See HOME-MADE AGENTS in man eip-agent."
 )
-"""The agents that can have a floating IP in a parameter, but that never move it in EC2."""
 _ENDPOINT = re.compile(r"://[^/\s]+|[0-9]+(\.[0-9]+){3}:[0-9]+")
 """The host of a URL, or an IP with a port. A program connects to these, or listens on them."""
 _ADDRESS = re.compile(r"[0-9]+(?:\.[0-9]+){3}|eipalloc-[0-9a-f]+|[0-9a-f]*:[0-9a-f:]+")
@@ -31,21 +33,19 @@ _SUGGESTIVE_TYPE = re.compile(
 )
 
 
-def find_stock_resources(
-    configuration: Configuration, cluster: Cluster, ips: Mapping[str, str]
-) -> list[str]:
-    """Return the primitives whose stock agents move the floating IPs.
+def find_replaceable(view: ClusterView, cluster: Cluster, ips: Mapping[str, str]) -> list[str]:
+    """Return the primitives whose agents move the floating IPs.
 
     Args:
-        configuration: The cluster's resources.
+        view: The current reading of the cluster.
         cluster: The cluster, with the services of the followed resources.
         ips: The floating IP of each followed resource.
 
     Raises:
-        SetupError: The arbiter would not move an IP to where its stock agent moves it.
+        SetupError: The arbiter would not move an IP to where its agent moves it.
     """
-    stock_agents, found = configuration.find_stock_agents(), []
-    for (name, named_ips), (followed, ip) in itertools.product(stock_agents.items(), ips.items()):
+    found = []
+    for (name, named_ips), (followed, ip) in itertools.product(view.movers.items(), ips.items()):
         # The destination of an overlay IP's route can be a prefix list, whose IPs are unknown here.
         if name == followed and named_ips and ip not in named_ips and not ip.startswith("pl-"):
             raise SetupError(
@@ -63,25 +63,53 @@ def find_stock_resources(
     return list(dict.fromkeys(found))
 
 
-def find_unknown_movers(configuration: Configuration, ips: Collection[str]) -> list[str]:
-    """Return the primitives that seem to move one of the IPs, but that setup cannot convert.
+def check_marks(view: ClusterView, followed: Collection[str]) -> None:
+    """Raise `SetupError` unless setup can replace each resource that is marked as a mover."""
+    configuration = view.configuration
+    for resource in filter(
+        movers.is_marked, configuration.cib.iterfind("configuration/resources//*")
+    ):
+        name, agent = resource.attrib["id"], movers.identify_agent(resource)
+        if is_replacement(resource) or agent in movers.STOCK_AGENTS:
+            continue
+        unmark = f"crm_resource --resource {name} --meta --delete-parameter {MOVES_IP_ATTRIBUTE}"
+        if name not in view.movers:
+            raise SetupError(
+                f"{name} has {MOVES_IP_ATTRIBUTE}=true, but setup does not replace it, because "
+                f"{movers.find_obstacle(configuration, resource)}. See HOME-MADE AGENTS in man "
+                f"eip-agent. Run: {unmark}"
+            )
+        if name not in followed:
+            raise SetupError(
+                f"{name} has {MOVES_IP_ATTRIBUTE}=true, but no floating IP follows it. If it moves "
+                f"this cluster's IP, leave and join again with --resource {name}. Otherwise, run: "
+                f"{unmark}"
+            )
 
-    The CIB does not show what an agent does, so this is a guess from its parameters and its name.
+
+def find_unknown_movers(view: ClusterView, cluster: Cluster, ips: Collection[str]) -> list[str]:
+    """Return the primitives that seem to move one of the IPs, but that are not known to.
+
+    The CIB does not show what an agent does, so this is a guess from its parameters, its name and,
+    for a part of a service, its script.
     """
-    cib, stock_agents = configuration.cib, configuration.find_stock_agents()
-    primitives = find_primitives(cib)
-    ours = [primitives[name] for name, named in stock_agents.items() if named.intersection(ips)]
+    primitives = find_primitives(view.configuration.cib)
+    parts = {part for service in cluster.services.values() for part in service.parts}
+    ours = [primitives[name] for name, named in view.movers.items() if named.intersection(ips)]
     addresses = {*ips, *(value for each in ours for value in _list_values(each, "allocation_id"))}
     private_ips = {value for each in ours for value in _list_values(each, "private_ip_address")}
     found = []
     for name, primitive in primitives.items():
-        template = cib.find(f"configuration/resources/template[@id='{primitive.get('template')}']")
-        definition = ET.Element("primitive", (primitive if template is None else template).attrib)
-        definition.extend([*primitive, *(() if template is None else template)])
+        source = view.configuration.get_definition(primitive)
+        definition = ET.Element("primitive", source.attrib)
+        definition.extend([*primitive, *source])
         is_exempt = set(_list_values(definition, MOVES_IP_ATTRIBUTE)).intersection(FALSE_VALUES)
         # EC2 moves an Elastic IP together with its private IP.
         targets = private_ips if definition.get("type") == "awsvip" else addresses
-        if name not in stock_agents and not is_exempt and _seems_to_move(definition, targets):
+        is_suspect = _seems_to_move(definition, targets) or (
+            name in parts and movers.associates_address(definition)
+        )
+        if is_suspect and name not in view.movers and not is_exempt:
             found.append(name)
     return found
 
@@ -92,7 +120,7 @@ def _list_values(primitive: ET.Element, name: str) -> list[str]:
 
 def _seems_to_move(definition: ET.Element, addresses: set[str]) -> bool:
     agent = definition.get("type", "")
-    if definition.get("class") == "stonith" or agent in _IP_USING_AGENTS:
+    if definition.get("class") == "stonith" or agent in movers.IP_USING_AGENTS:
         return False
     named = {
         address
@@ -104,26 +132,62 @@ def _seems_to_move(definition: ET.Element, addresses: set[str]) -> bool:
     return bool(named & addresses if named else _SUGGESTIVE_TYPE.search(agent))
 
 
-def check_no_unknown_mover(configuration: Configuration, ips: Collection[str]) -> None:
+def check_no_unknown_mover(view: ClusterView, cluster: Cluster, ips: Collection[str]) -> None:
     """Raise `SetupError` if a resource would compete with the arbiter for one of the IPs."""
-    for name in find_unknown_movers(configuration, ips):
+    for name in find_unknown_movers(view, cluster, ips):
+        primitive = find_primitives(view.configuration.cib)[name]
+        mark = (
+            f"crm_resource --resource {name} --meta --set-parameter {MOVES_IP_ATTRIBUTE} "
+            "--parameter-value"
+        )
+        if view.configuration.get_definition(primitive).get("type") == "awsvip":
+            advice = (
+                "EC2 moves an Elastic IP together with its private IP, so the arbiter cannot "
+                "control an Elastic IP whose private IP awsvip moves."
+            )
+        elif obstacle := movers.find_obstacle(view.configuration, primitive):
+            advice = f"Setup cannot replace it, because {obstacle}. {_KEEP_RUNNING}"
+        else:
+            advice = f"If it does nothing else, setup can replace it. Run: {mark} true"
         raise SetupError(
-            f"{name} seems to move a floating IP, and setup cannot convert its resource agent. It "
-            "would compete with the arbiter, so remove it first.\n"
-            f"If it does not move the IP, run: crm_resource --resource {name} --meta "
-            f"--set-parameter {MOVES_IP_ATTRIBUTE} --parameter-value false"
+            f"{name} seems to move a floating IP, and would compete with the arbiter. {advice}\n"
+            f"If it does not move this cluster's IP, run: {mark} false"
         )
 
 
-def check_convertible(cib: ET.Element, stock: ET.Element) -> None:
-    """Raise `SetupError` if a stock agent's resource shares its definition with other resources."""
-    sections = [each for each in stock if each.tag in ("instance_attributes", "operations")]
+def is_calling_aws(definition: ET.Element) -> bool:
+    """Return True if a primitive's or template's agent is known to call AWS, or its script does."""
+    is_known = movers.identify_agent(definition) in _AWS_AGENTS
+    return is_known or _AWS_CALL.search(movers.read_script(definition)) is not None
+
+
+def check_schema(cib: ET.Element) -> None:
+    """Raise `SetupError` if the CIB's schema predates alerts. An upgrade never raises it."""
+    if [] < get_schema_version(cib) < _FIRST_SCHEMA_WITH_ALERTS:
+        raise SetupError(
+            f"The CIB uses the schema {cib.get('validate-with')}, which has no alerts. An upgrade "
+            "of the schema restarts nothing. Run: cibadmin --upgrade --force"
+        )
+
+
+def check_no_remote_host(remote_hosts: Mapping[str, str]) -> None:
+    """Raise `SetupError` for any result of `scheduler.find_remote_hosts`."""
+    for name, node in remote_hosts.items():
+        raise SetupError(
+            f"Pacemaker could run {name} on the remote node {node}, where the IP cannot follow it. "
+            f"If {name} need not run there, ban it from that node with a location constraint."
+        )
+
+
+def check_convertible(cib: ET.Element, mover: ET.Element) -> None:
+    """Raise `SetupError` if a mover shares its definition with other resources."""
+    sections = [each for each in mover if each.tag in ("instance_attributes", "operations")]
     elements = [element for section in sections for element in section.iter()]
     references = {each.attrib["id-ref"] for each in cib.iterfind(".//*[@id-ref]")}
     is_shared = any("id-ref" in each.attrib or each.get("id") in references for each in elements)
-    if is_shared or "template" in stock.attrib:
+    if is_shared or "template" in mover.attrib:
         raise SetupError(
-            f"{stock.get('id')} uses a template, or shares parameters or operations by id-ref. "
+            f"{mover.get('id')} uses a template, or shares parameters or operations by id-ref. "
             "Give it its own definition with the same values, which restarts nothing."
         )
 
@@ -136,22 +200,27 @@ def check_membership(cluster: Cluster) -> None:
         raise NotReadyError("This node has no quorum. Run: crm_mon -1")
 
 
-def is_started_after_promotion(configuration: Configuration, name: str) -> bool:
-    """Return True if an order constraint makes a primitive wait for a promotion."""
-    waiting = {
+def find_awaited_databases(configuration: Configuration, name: str) -> list[str]:
+    """Return the promotable parts, except for disks, whose promotion a primitive waits for."""
+    prerequisites = configuration.find_prerequisites(name)
+    primitives = find_primitives(configuration.cib)
+    return [
         part
-        for each in _list_promotion_dependents(configuration.cib)
-        for part in configuration.expand(each)
-    }
-    return not waiting.isdisjoint(configuration.find_prerequisites(name))
+        for promoted, waiting in _list_promotion_orders(configuration.cib)
+        if not set(configuration.expand(waiting)).isdisjoint(prerequisites)
+        for part in configuration.expand(promoted)
+        if part not in primitives
+        or configuration.get_definition(primitives[part]).get("type") not in _DISK_AGENTS
+    ]
 
 
-def _list_promotion_dependents(cib: ET.Element) -> Iterator[str]:
+def _list_promotion_orders(cib: ET.Element) -> Iterator[tuple[str, str]]:
+    """Yield each pair of a resource and another resource that waits for its promotion."""
     for order in cib.iterfind("configuration/constraints/rsc_order"):
         if order.get("first-action") == "promote":
-            yield order.get("then", "")
-        is_after_promotion = False
+            yield order.get("first", ""), order.get("then", "")
+        promoted: list[str] = []
         for resource_set in order.iterfind("resource_set"):
-            if is_after_promotion:
-                yield from (entry.get("id", "") for entry in resource_set)
-            is_after_promotion |= resource_set.get("action") == "promote"
+            names = [entry.attrib["id"] for entry in resource_set.iterfind("resource_ref")]
+            yield from itertools.product(promoted, names)
+            promoted += names if resource_set.get("action") == "promote" else []

@@ -17,12 +17,12 @@ from typing import NamedTuple, TypeVar
 from eip_agent import status
 from eip_agent.cluster import ClusterError
 from eip_agent.config import Settings
-from eip_agent.pacemaker import manager, runner
-from eip_agent.pacemaker.setup import NotReadyError, OtherNodeError, SetupError
-from eip_agent.pacemaker.setup.edits import Command
+from eip_agent.pacemaker import manager, runner, scheduler
+from eip_agent.pacemaker.setup import NotReadyError, OtherNodeError, SetupError, checks
+from eip_agent.pacemaker.setup.definitions import get_agent
+from eip_agent.pacemaker.setup.edits import Command, Plan
 from eip_agent.pacemaker.setup.plan import (
     WAIT_UNTIL_IDLE,
-    Plan,
     check_swap_complete,
     plan_leave,
     plan_setup,
@@ -70,10 +70,10 @@ def run_setup(settings: Settings, options: Options) -> int:
 def _run_locked(settings: Settings, options: Options) -> int:
     plan = _retry(lambda: _create_plan(settings, options))
     print("Setup will make these changes:" if plan.changes else "Nothing to change.")
-    for line in (*(f"  - {change}" for change in plan.changes), *plan.notes):
+    for change in plan.changes:
+        print(f"  - {change}")
+    for line in (*plan.notes, *(f"Warning: {warning}" for warning in plan.warnings)):
         print(line)
-    for warning in plan.warnings:
-        print(f"Warning: {warning}")
     if not plan.changes:
         return os.EX_OK
     _check_new_agents(plan)
@@ -105,6 +105,7 @@ def _create_plan(settings: Settings, options: Options) -> Plan:
         raise NotReadyError("This node has not joined the cluster. Run: crm_mon -1")
     if options.leave:
         return plan_leave(view, cluster, is_agent_enabled=_is_agent_enabled())
+    checks.check_no_remote_host(scheduler.find_remote_hosts(view, settings.resources))
     pipe = os.path.join(settings.run_dir, manager.ALERT_PIPE)
     return plan_setup(view, cluster, _read_ips(settings), pipe, allow_dummy=options.allow_dummy)
 
@@ -130,19 +131,33 @@ def _is_agent_enabled() -> bool:
 
 def _check_new_agents(plan: Plan) -> None:
     """Probe with each new agent. A stock agent fails if the node has lost its EC2 permissions."""
-    for name, patch in plan.probes.items():
+    for name, (primitive, patch) in plan.probes.items():
         with tempfile.TemporaryDirectory() as folder:
             path = os.path.join(folder, "cib.xml")
-            ET.ElementTree(runner.query_cib()).write(path)
+            ET.ElementTree(runner.query_cib()).write(path, encoding="utf-8")
             _run(patch, CIB_file=path)
             try:
                 _run(("crm_resource", "--force-check", "--resource", name), CIB_file=path)
             except ClusterError as error:
                 raise SetupError(
                     f"The new agent of {name} does not find the IP on this node ({error}).\n"
-                    "Nothing was changed. An agent that calls EC2 needs the AWS CLI and its "
-                    "permissions on every node."
+                    f"Nothing was changed. {_describe_probe(primitive)}"
                 ) from error
+
+
+def _describe_probe(primitive: ET.Element) -> str:
+    """Return what a resource's agent needs in order to find its IP."""
+    if primitive.get("type") != "IPaddr2":
+        return (
+            f"{get_agent(primitive)} needs its programs, such as the AWS CLI, and its EC2 "
+            "permissions on every node."
+        )
+    values = {pair.get("name"): pair.get("value") for pair in primitive.iter("nvpair")}
+    return (
+        f"IPaddr2 looks for {values.get('ip')} on the interface {values.get('nic')}, and does not "
+        "accept an interface's alternative name. See CHANGING A PARAMETER in man eip-agent. "
+        "Run: ip -brief address"
+    )
 
 
 def _confirm() -> bool:

@@ -1,4 +1,4 @@
-"""Converts the definition of a stock agent's resource to its replacement, and back.
+"""Converts the definition of a mover to its replacement, and back.
 
 The ID, the meta attributes and the utilization never change, so Pacemaker places the resource as
 before. The original definition is saved in the CIB, so that any node can restore it.
@@ -10,6 +10,7 @@ import base64
 import copy
 import xml.etree.ElementTree as ET
 
+from eip_agent.pacemaker.runner import parse_xml
 from eip_agent.pacemaker.setup.edits import ID_PREFIX, build_attribute_set
 
 ORIGINAL_ATTRIBUTE = "eip-agent-replaced"
@@ -36,15 +37,19 @@ def get_agent(primitive: ET.Element) -> str:
 
 
 def is_replacement(primitive: ET.Element) -> bool:
-    """Return True if setup has swapped a primitive's stock agent."""
+    """Return True if setup has swapped a primitive's agent."""
     return primitive.find(ORIGINAL_PATH) is not None
 
 
-def build_replacement(stock: ET.Element) -> ET.Element:
-    """Return the `IPaddr2` for an `aws-vpc-move-ip`, or the `Dummy` for another stock agent."""
-    original = ET.fromstring(ET.canonicalize(ET.tostring(stock), strip_text=True))  # noqa: S314
-    primitive, set_id = copy.deepcopy(original), f"{ID_PREFIX}{stock.get('id')}"
-    if stock.get("type") == _OVERLAY_AGENT:
+def build_replacement(mover: ET.Element) -> ET.Element:
+    """Return the `IPaddr2` for an `aws-vpc-move-ip`, or the `Dummy` for any other mover."""
+    original = copy.deepcopy(mover)
+    for element in original.iter():  # Remove the indentation, but keep the text of comments.
+        element.tail = None
+        is_comment = not isinstance(element.tag, str)
+        element.text = element.text if is_comment else None
+    primitive, set_id = copy.deepcopy(original), f"{ID_PREFIX}{mover.get('id')}"
+    if mover.get("type") == _OVERLAY_AGENT:
         primitive.attrib.update(provider="heartbeat", type="IPaddr2")
         _convert_parameters(primitive, f"{set_id}-defaults")
     else:
@@ -55,7 +60,9 @@ def build_replacement(stock: ET.Element) -> ET.Element:
         operations[:] = [each for each in operations if each.get("name") in _COMMON_OPERATIONS]
         for operation in operations:
             operation[:] = [child for child in operation if child.tag != "instance_attributes"]
-    values = {ORIGINAL_ATTRIBUTE: base64.b64encode(ET.tostring(original)).decode()}
+    values = {
+        ORIGINAL_ATTRIBUTE: base64.b64encode(ET.tostring(original, "unicode").encode()).decode()
+    }
     primitive.append(build_attribute_set("meta_attributes", f"{set_id}-original", values))
     return primitive
 
@@ -86,13 +93,20 @@ def build_original(replacement: ET.Element) -> ET.Element:
     """Return the saved definition, with the current meta attributes and utilization."""
     current = copy.deepcopy(replacement)
     section, pair = current.findall(f"{ORIGINAL_PATH}/..")[0], current.findall(ORIGINAL_PATH)[0]
-    original = ET.fromstring(base64.b64decode(pair.attrib["value"]))  # noqa: S314 - from the CIB
+    original = parse_xml(base64.b64decode(pair.attrib["value"]).decode(), ORIGINAL_ATTRIBUTE)
     original.set("id", current.attrib["id"])  # crmsh can rename a resource.
     section.remove(pair)
     if not len(section):
         current.remove(section)
-    positions = {child.get("id"): index for index, child in enumerate(original)}
-    children = [child for child in original if child.tag not in _KEPT_TAGS]
-    children += [child for child in current if child.tag in _KEPT_TAGS]
-    original[:] = sorted(children, key=lambda each: positions.get(each.get("id"), len(positions)))
+    kept = {
+        child.get("id", child.get("id-ref")): child for child in current if child.tag in _KEPT_TAGS
+    }
+    children = []
+    for child in original:
+        key = child.get("id", child.get("id-ref"))
+        if child.tag not in _KEPT_TAGS:
+            children.append(child)
+        elif key in kept:
+            children.append(kept.pop(key))
+    original[:] = [*children, *kept.values()]
     return original

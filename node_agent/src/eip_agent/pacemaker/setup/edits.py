@@ -1,4 +1,4 @@
-"""Builds the commands that change the CIB. This module runs no commands.
+"""A plan, and the commands with which it changes the CIB. This module runs no commands.
 
 Only Pacemaker's own tools are used, because a node may have either `pcs` or `crmsh`.
 """
@@ -8,6 +8,7 @@ from __future__ import annotations
 import copy
 import json
 import xml.etree.ElementTree as ET
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from eip_agent.pacemaker.cib import FALSE_VALUES, get_property
@@ -34,6 +35,48 @@ class Marker(NamedTuple):
     resources: list[str]
     running: list[str]
     previous_mode: str
+
+
+class Probe(NamedTuple):
+    """A test of whether a resource's new agent finds the resource running on this node.
+
+    Attributes:
+        primitive: The resource's new definition.
+        patch: The command that puts that definition into a copy of the CIB.
+    """
+
+    primitive: ET.Element
+    patch: Command
+
+
+@dataclass
+class Plan:
+    """The remaining work on this node.
+
+    Attributes:
+        changes: A sentence for each change.
+        warnings: A sentence for each risk that remains after the changes.
+        notes: What else the operator must know.
+        commands: The commands to run first. A swap leaves the cluster in maintenance mode.
+        marker: The swap that must prove complete before the final commands run, if there is one.
+        final_commands: The commands that end maintenance mode and make the other changes.
+        probes: The tests that must pass before anything is changed, by resource.
+        other_nodes: The nodes that run resources whose agents must still be swapped.
+    """
+
+    changes: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    commands: list[Command] = field(default_factory=list)
+    marker: Marker | None = None
+    final_commands: list[Command] = field(default_factory=list)
+    probes: dict[str, Probe] = field(default_factory=dict)
+    other_nodes: list[str] = field(default_factory=list)
+
+    def add(self, change: str, *commands: Command) -> None:
+        """Add a change that needs no maintenance mode."""
+        self.changes.append(change)
+        self.final_commands += commands
 
 
 class Patch:

@@ -5,18 +5,24 @@ A plan lists only the changes that the CIB lacks, so a second run finishes an in
 
 from __future__ import annotations
 
-import re
 import xml.etree.ElementTree as ET
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection, Mapping, Sequence
 
 from eip_contract.service import ServiceState
 
 from eip_agent.cluster import Cluster
 from eip_agent.pacemaker.cib import Configuration, get_property
 from eip_agent.pacemaker.constraints import MOVE_PREFIX, PREFERENCE_PREFIX
+from eip_agent.pacemaker.movers import STOCK_AGENTS, identify_agent
 from eip_agent.pacemaker.services import ClusterView
-from eip_agent.pacemaker.setup import NotReadyError, OtherNodeError, SetupError, checks, edits
+from eip_agent.pacemaker.setup import (
+    NotReadyError,
+    OtherNodeError,
+    SetupError,
+    checks,
+    edits,
+    merges,
+)
 from eip_agent.pacemaker.setup.definitions import (
     build_original,
     build_replacement,
@@ -24,47 +30,13 @@ from eip_agent.pacemaker.setup.definitions import (
     get_agent,
     is_replacement,
 )
-from eip_agent.pacemaker.setup.edits import ID_PREFIX, Command, Marker, Patch
+from eip_agent.pacemaker.setup.edits import ID_PREFIX, Marker, Patch, Plan, Probe
 
 ALERT_ID = "eip-agent"
 ALERT_AGENT = "/usr/lib/eip-agent/eip-agent-alert"
 WAIT_UNTIL_IDLE = ("crm_resource", "--wait", "--timeout=120s")
 
 _ALERT_PATH = f"configuration/alerts/alert[@id='{ALERT_ID}']"
-_STOP_UNEXPECTED = "stop_unexpected"
-_STOP_UNEXPECTED_VERSION = [2, 1, 3]
-_MULTIPLE_ACTIVE_PATH = "meta_attributes/nvpair[@name='multiple-active']"
-
-
-@dataclass
-class Plan:
-    """The remaining work on this node.
-
-    Attributes:
-        changes: A sentence for each change.
-        notes: What else the operator must know or do.
-        warnings: The risks that remain after the changes.
-        commands: The commands to run first. A swap leaves the cluster in maintenance mode.
-        marker: The swap that must prove complete before the final commands run, if there is one.
-        final_commands: The commands that end maintenance mode and make the other changes.
-        probes: The commands that put the new agents of running resources into a copy of the CIB,
-            by resource. Each agent must find its resource running before anything is changed.
-        other_nodes: The nodes that run resources whose agents must still be swapped.
-    """
-
-    changes: list[str] = field(default_factory=list)
-    notes: list[str] = field(default_factory=list)
-    warnings: list[str] = field(default_factory=list)
-    commands: list[Command] = field(default_factory=list)
-    marker: Marker | None = None
-    final_commands: list[Command] = field(default_factory=list)
-    probes: dict[str, Command] = field(default_factory=dict)
-    other_nodes: list[str] = field(default_factory=list)
-
-    def add(self, change: str, *commands: Command) -> None:
-        """Add a change that needs no maintenance mode."""
-        self.changes.append(change)
-        self.final_commands += commands
 
 
 def plan_setup(
@@ -77,7 +49,7 @@ def plan_setup(
         cluster: That reading from this node's perspective, with the followed resources' services.
         ips: The floating IP of each followed resource, as far as the running agent knows it.
         pipe: The path of the agent's alert pipe.
-        allow_dummy: Whether a Dummy may replace a stock agent that waits for a promotion.
+        allow_dummy: Whether the operator has confirmed that the database starts read-only.
 
     Raises:
         SetupError: The cluster cannot be set up as it is.
@@ -95,21 +67,25 @@ def plan_setup(
             f"The agent is not running, or knows no floating IP for {unknown}. "
             "Run: eip-agent doctor"
         )
-    checks.check_no_unknown_mover(configuration, set(ips.values()))
-    stock = checks.find_stock_resources(configuration, cluster, ips)
-    for name in stock:
+    if not has_alert(cib, pipe):
+        checks.check_schema(cib)
+    checks.check_marks(view, cluster.services)
+    checks.check_no_unknown_mover(view, cluster, set(ips.values()))
+    movers = checks.find_replaceable(view, cluster, ips)
+    for name in movers:
         checks.check_convertible(cib, primitives[name])
         if not allow_dummy:
             _check_dummy(configuration, cluster, primitives[name])
-    if stock and len(cluster.instance_ids) < len(cluster.members):
+    if movers and len(cluster.instance_ids) < len(cluster.members):
         raise NotReadyError(
             "The agent has not started on every node. Wait a minute, and try again. "
             "If this error persists, run on each node: eip-agent doctor"
         )
-    _plan_swap(plan, view, cluster, stock, build_replacement)
+    _plan_swap(plan, view, cluster, movers, build_replacement)
     _plan_alert(plan, cib, pipe)
     if not cluster.has_fencing:
-        _plan_multiple_active(plan, configuration, cluster)
+        merges.plan_settings(plan, configuration, cluster)
+    _warn_about_agents(plan, view, cluster, movers)
     return plan
 
 
@@ -122,7 +98,7 @@ def plan_leave(view: ClusterView, cluster: Cluster, *, is_agent_enabled: bool) -
         plan.commands.append(("systemctl", "disable", "--now", "eip-agent"))
     replaced = [name for name, each in find_primitives(cib).items() if is_replacement(each)]
     _plan_swap(plan, view, cluster, replaced, build_original)
-    movers = {*replaced, *view.configuration.find_stock_agents()}
+    movers = {*replaced, *view.movers}
     for name, service in cluster.services.items():
         if movers.isdisjoint(service.parts):
             plan.warnings.append(
@@ -133,10 +109,7 @@ def plan_leave(view: ClusterView, cluster: Cluster, *, is_agent_enabled: bool) -
         return plan
     if cib.find(_ALERT_PATH) is not None:
         plan.add(f"Delete the alert {ALERT_ID}.", edits.build_deletion(f"/cib/{_ALERT_PATH}"))
-    own_path = f"{_MULTIPLE_ACTIVE_PATH}[@value='{_STOP_UNEXPECTED}']"
-    if any(each.get("id", "").startswith(ID_PREFIX) for each in cib.iterfind(f".//{own_path}")):
-        deletion = edits.build_deletion(f"//{own_path}[starts-with(@id,'{ID_PREFIX}')]")
-        plan.add("Remove the values of multiple-active that setup has set.", deletion)
+    merges.plan_removal(plan, cib)
     prefixes = MOVE_PREFIX, PREFERENCE_PREFIX
     if any(each.attrib["id"].startswith(prefixes) for each in cib.iter("rsc_location")):
         condition = " or ".join(f"starts-with(@id,'{prefix}')" for prefix in prefixes)
@@ -145,26 +118,48 @@ def plan_leave(view: ClusterView, cluster: Cluster, *, is_agent_enabled: bool) -
     return plan
 
 
-def _check_dummy(configuration: Configuration, cluster: Cluster, stock: ET.Element) -> None:
-    """Raise `SetupError` if a swap would let clients reach an instance before its promotion."""
-    name, primitives = stock.attrib["id"], find_primitives(configuration.cib)
+def _check_dummy(configuration: Configuration, cluster: Cluster, mover: ET.Element) -> None:
+    """Raise `SetupError` if a swap would let clients reach a database before its promotion."""
+    name, primitives = mover.attrib["id"], find_primitives(configuration.cib)
     has_ipaddr2 = any(
         name in service.parts
         and followed in primitives
         and primitives[followed].get("type") == "IPaddr2"
-        and checks.is_started_after_promotion(configuration, followed)
+        and checks.find_awaited_databases(configuration, followed)
         for followed, service in cluster.services.items()
     )
-    is_dummy = build_replacement(stock).get("type") == "Dummy"
-    if is_dummy and checks.is_started_after_promotion(configuration, name) and not has_ipaddr2:
+    is_dummy = build_replacement(mover).get("type") == "Dummy"
+    databases = checks.find_awaited_databases(configuration, name)
+    if is_dummy and databases and not has_ipaddr2:
         raise SetupError(
-            f"{name} starts after a promotion, and keeps clients out until then. The Dummy that "
-            "would replace it does not, so clients can reach an instance that is not promoted. "
-            "Redis, for example, accepts writes while it starts, and then loses them.\n"
-            'To keep clients out, use the IPaddr2 recipe in "Databases and fencing" in the '
-            "documentation. If unpromoted instances refuse writes, as in PostgreSQL, run: "
-            "eip-agent setup --allow-dummy"
+            f"{name} keeps clients out until {databases[0]} is promoted. The Dummy that would "
+            f"replace it does not, so {databases[0]} must start read-only. Otherwise, it accepts "
+            "writes after a restart, and then loses them.\n"
+            "PostgreSQL with PAF always starts read-only. MySQL and MariaDB need read_only=1 in "
+            "their configuration, and Redis needs replicaof. See DATABASES in man eip-agent.\n"
+            f"If {databases[0]} starts read-only on every node, run: eip-agent setup --allow-dummy"
         )
+
+
+def _warn_about_agents(
+    plan: Plan, view: ClusterView, cluster: Cluster, replaced: Collection[str]
+) -> None:
+    """Warn about the home-made agents that setup replaces, and about AWS calls that remain."""
+    configuration = view.configuration
+    primitives = find_primitives(configuration.cib)
+    plan.warnings += [
+        f"A Dummy does nothing. Continue only if {get_agent(primitives[name])} does nothing but "
+        "move the Elastic IP."
+        for name in replaced
+        if identify_agent(primitives[name]) not in STOCK_AGENTS
+    ]
+    parts = [part for service in cluster.services.values() for part in service.parts]
+    needed = {each for part in parts for each in configuration.find_prerequisites(part)}
+    plan.warnings += [
+        f"{name} still calls AWS, so an AWS error can still stop the service."
+        for name in sorted(needed.intersection(primitives).difference(replaced))
+        if checks.is_calling_aws(configuration.get_definition(primitives[name]))
+    ]
 
 
 def _plan_swap(
@@ -210,7 +205,11 @@ def _plan_swap(
 
 def _find_node(view: ClusterView, node_name: str, name: str) -> str:
     """Return the node that runs a primitive, or "" if it is stopped."""
-    states = view.build_cluster(node_name, [name]).services[name].resource_states
+    service = view.build_cluster(node_name, [name]).services[name]
+    # A resource that runs on no member is not necessarily stopped.
+    if any(view.is_active(name, node) for node in view.remote_nodes):
+        raise SetupError(f"{name} runs on a remote node, where setup cannot change its agent.")
+    states = service.resource_states
     if list(states.values()) not in ([], [ServiceState.RUNNING]):
         details = ", ".join(f"{state} on {node}" for node, state in states.items())
         raise NotReadyError(f"{name} is {details}. Run: crm_mon -1r")
@@ -239,7 +238,7 @@ def _plan_resource_swap(
             and new.get("type") != "Dummy"
             and new.find("instance_attributes/rule") is None
         ):
-            plan.probes[name] = patch.to_command()
+            plan.probes[name] = Probe(new, patch.to_command())
     if is_running and new.get("type") == "Dummy":
         plan.commands.append(("crm_resource", "--force-start", *resource))
     # Pacemaker restarts a resource whose history names another agent, so erase that history. With
@@ -278,62 +277,3 @@ def _plan_alert(plan: Plan, cib: ET.Element, pipe: str) -> None:
     xml = f"<configuration>{ET.tostring(alerts, 'unicode')}</configuration>"
     command = "cibadmin", "--modify", "--scope", "configuration", "--xml-text", xml
     plan.add(f"Add the alert {ALERT_ID}, which notifies the agent of changes.", command)
-
-
-def supports_stop_unexpected(cib: ET.Element) -> bool:
-    """Return True if the DC, which is the node with the oldest Pacemaker, knows that value."""
-    numbers = re.findall("[0-9]+", get_property(cib, "dc-version"))
-    return [int(number) for number in numbers[:3]] >= _STOP_UNEXPECTED_VERSION
-
-
-def _plan_multiple_active(plan: Plan, configuration: Configuration, cluster: Cluster) -> None:
-    """Make a merge of partitions stop only the extra instance of each service."""
-    cib = configuration.cib
-    if not supports_stop_unexpected(cib):
-        plan.warnings.append(
-            "Without fencing, Pacemaker before 2.1.3 restarts the service when partitions merge."
-        )
-        return
-    parts = (part for service in cluster.services.values() for part in service.parts)
-    top_levels = {configuration.top_levels[part] for part in parts}
-    names, patch = [], Patch(cib)
-    for resource in cib.iterfind("configuration/resources/*"):
-        name = resource.attrib["id"]
-        # A clone is meant to be active on several nodes. A group's members inherit its value.
-        if name not in top_levels or resource.tag not in ("primitive", "group"):
-            continue
-        inherited = _list_multiple_active(
-            cib, [resource, *cib.iterfind("configuration/rsc_defaults")]
-        )
-        if not inherited:
-            values = {"multiple-active": _STOP_UNEXPECTED}
-            patch.add(
-                resource,
-                edits.build_attribute_set("meta_attributes", f"{ID_PREFIX}{name}-merge", values),
-            )
-            names.append(name)
-        chosen = {*inherited[:1], *_list_multiple_active(cib, resource.findall("primitive"))}
-        plan.warnings += [
-            f"Setup keeps your multiple-active={value} in {name}. With that value, the "
-            "service can restart or stop when partitions merge."
-            for value in sorted(chosen - {_STOP_UNEXPECTED})
-        ]
-    if names:
-        plan.add(
-            f"Set multiple-active={_STOP_UNEXPECTED} on {', '.join(names)}, so that the service "
-            "keeps running when partitions merge.",
-            patch.to_command(),
-        )
-
-
-def _list_multiple_active(cib: ET.Element, owners: Sequence[ET.Element]) -> list[str]:
-    """Return the values of `multiple-active` in some elements, their templates and shared sets."""
-    by_id = {each.attrib["id"]: each for each in cib.iterfind("configuration//*[@id]")}
-    return [
-        pair.get("value", "")
-        for owner in owners
-        for section in (*owner, *by_id.get(owner.get("template", ""), ()))
-        if section.tag == "meta_attributes"
-        for pair in by_id.get(section.get("id-ref", ""), section)
-        if pair.get("name") == "multiple-active"
-    ]
