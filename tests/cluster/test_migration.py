@@ -8,7 +8,7 @@ from xml.etree import ElementTree as ET
 
 from tests.cluster.harness import IP_RESOURCE
 from tests.cluster.harness.cluster import Cluster
-from tests.cluster.harness.scenario import scenario
+from tests.cluster.harness.scenario import ONE_MOVE, scenario
 from tools.lab.deployment import CLUSTER_ID
 
 
@@ -50,6 +50,7 @@ def describe(element: ET.Element, indent: str = "") -> Iterator[str]:
 
 
 @scenario("web", migrates_from="awseip", downtime_seconds=50, moves=2, restarts=2)
+@scenario("defaults", migrates_from="home-made", downtime_seconds=32, moves=2, restarts=2)
 @scenario("overlay", migrates_from="aws-vpc-move-ip", downtime_seconds=130, moves=2, restarts=2)
 @scenario("reference", migrates_from="eip", in_ci=True, downtime_seconds=16, moves=2, restarts=2)
 def test_cluster_joins_and_leaves_without_a_gap(cluster: Cluster) -> None:
@@ -74,3 +75,17 @@ def test_cluster_joins_and_leaves_without_a_gap(cluster: Cluster) -> None:
 
     # The restored resource agent moves the IP again.
     cluster.switch_over()
+
+
+@scenario("web", downtime_seconds=20, **ONE_MOVE)
+def test_service_that_is_marked_as_a_home_made_agent_is_kept_and_fails_over(
+    cluster: Cluster,
+) -> None:
+    cluster.run("pcs resource meta nginx eip-agent-moves-ip=true")
+    configuration = read_configuration(cluster)
+    output = cluster.run("! eip-agent setup --yes 2>&1", cluster.active)
+    assert "nginx" in output
+    assert read_configuration(cluster) == configuration
+    cluster.observe(12)  # The agents poll Pacemaker every 10 s.
+    cluster.stop_corosync(cluster.active)
+    cluster.wait_until_served(cluster.standby)

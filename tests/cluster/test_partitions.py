@@ -17,6 +17,8 @@ from tests.cluster.harness.services.web import SlowService
 PARTITION_SECONDS = 25
 # Corosync detects a partition after 3 s, and Pacemaker reacts about 4 s later.
 SHORT_PARTITION_SECONDS = 8
+# After this long without DynamoDB, an agent no longer regards its copy of the state as current.
+STALE_STATE_SECONDS = 12
 
 
 def partition_until_cluster_reacts(cluster: Cluster) -> None:
@@ -39,7 +41,7 @@ def merge(cluster: Cluster, dc: str = "") -> None:
 
 
 @scenario("web", has_control=True, active_node="n2", restarts=1)
-@scenario("reference", "overlay", "two-ips", active_node="n2", restarts=1)
+@scenario("reference", "defaults", "overlay", "two-ips", active_node="n2", restarts=1)
 @scenario("postgres", has_control=True, fenced_nodes=1)
 def test_client_notices_nothing_of_partition_and_merge(cluster: Cluster) -> None:
     partition_until_cluster_reacts(cluster)
@@ -48,11 +50,15 @@ def test_client_notices_nothing_of_partition_and_merge(cluster: Cluster) -> None
 
 
 @pytest.mark.parametrize("dc", ["n1", "n2"])
-@scenario("no-fallback", active_node="n2", restarts=1)
-def test_client_notices_nothing_of_merge_while_dynamodb_is_down(cluster: Cluster, dc: str) -> None:
+@pytest.mark.parametrize("lead_seconds", [0, STALE_STATE_SECONDS])
+@scenario("no-fallback", "defaults-no-fallback", active_node="n2", restarts=1)
+def test_client_notices_nothing_of_merge_while_dynamodb_is_down(
+    cluster: Cluster, dc: str, lead_seconds: int
+) -> None:
     """With the fallback, the standby node would take the IP once. See `test_fallback`."""
     cluster.pacemaker.favor_in_elections(dc)
     cluster.fail_aws_service("dynamodb")
+    cluster.observe(lead_seconds)
     partition_until_cluster_reacts(cluster)
     cluster.observe(5)
     merge(cluster, dc)
@@ -66,13 +72,14 @@ def test_client_notices_nothing_of_fencing_while_dynamodb_is_down(cluster: Clust
 
 
 @scenario("web", in_ci=True, active_node="n2", restarts=1)
+@scenario("defaults", active_node="n2", restarts=1)
 def test_client_notices_nothing_of_short_partition(cluster: Cluster) -> None:
     cluster.partition(cluster.standby)
     cluster.observe(SHORT_PARTITION_SECONDS)
     merge(cluster)
 
 
-@scenario("web", active_node="n2", restarts=1)
+@scenario("web", "defaults", active_node="n2", restarts=1)
 def test_client_notices_nothing_of_short_partition_without_aws(cluster: Cluster) -> None:
     cluster.block_aws(*cluster.nodes)
     cluster.partition(cluster.standby)
@@ -81,7 +88,7 @@ def test_client_notices_nothing_of_short_partition_without_aws(cluster: Cluster)
 
 
 @pytest.mark.parametrize("dc", ["n1", "n2"])
-@scenario("web", downtime_seconds=14, **ONE_MOVE)
+@scenario("web", "defaults", downtime_seconds=14, **ONE_MOVE)
 def test_isolated_active_node_rejoins_without_a_gap(cluster: Cluster, dc: str) -> None:
     cluster.pacemaker.favor_in_elections(dc)
     cluster.block_aws(cluster.active)
@@ -107,6 +114,7 @@ def test_standby_node_takes_over_from_isolated_active_node(cluster: Cluster) -> 
 
 
 @scenario("web", has_control=True, downtime_seconds=20, **ONE_MOVE)
+@scenario("defaults", downtime_seconds=20, **ONE_MOVE)
 def test_service_fails_over_after_partition_and_power_loss(cluster: Cluster) -> None:
     """The node that serves clients loses power. With `awseip`, that is the former standby node."""
     partition_until_cluster_reacts(cluster)
@@ -138,7 +146,7 @@ def test_ip_leaves_partition_whose_service_is_down(cluster: Cluster) -> None:
     merge(cluster)  # Pacemaker restarts the rest of a group that is partly active on both nodes.
 
 
-@scenario("web", downtime_seconds=42, **ONE_MOVE)
+@scenario("web", "defaults", downtime_seconds=42, **ONE_MOVE)
 def test_survivor_gets_the_ip_although_it_cannot_run_a_colocated_resource(cluster: Cluster) -> None:
     cluster.run("pcs resource create backup ocf:pacemaker:Dummy --disabled")
     cluster.run("pcs constraint colocation add backup with website")

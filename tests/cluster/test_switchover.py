@@ -111,6 +111,39 @@ def test_ip_follows_move_by_pacemaker(cluster: Cluster) -> None:
     clear_move(cluster)
 
 
+@scenario("defaults", in_ci=True, downtime_seconds=32, moves=2, restarts=2)
+def test_service_stays_where_an_operator_moves_it_without_a_stickiness(cluster: Cluster) -> None:
+    """Fails with "prefer the node with the IP, and leave the default stickiness at 0"."""
+    cluster.run(f"pcs resource move website {cluster.standby}")
+    cluster.wait_until_served(cluster.standby)
+    with cluster.expect_no_gap():
+        cluster.observe(12)  # The agents poll Pacemaker every 10 s.
+    assert cluster.list_service_nodes() == [cluster.standby]
+
+    # The ban ends as soon as Pacemaker is idle, which can be before the IP has followed.
+    cluster.run("pcs resource ban website --wait; pcs resource clear website")
+    cluster.wait_until_served(cluster.active)
+    with cluster.expect_no_gap():
+        cluster.observe(12)
+    assert cluster.list_service_nodes() == [cluster.active]
+
+
+@scenario("reference", downtime_seconds=16, **ONE_MOVE)
+def test_switchover_moves_application_that_needs_both_the_ip_and_a_volume(cluster: Cluster) -> None:
+    """Fails with "ban only the resource that the IP follows"."""
+    for name in ("app", "volume"):
+        cluster.run(f"pcs resource create {name} ocf:pacemaker:Dummy --disabled")
+    for name in ("eip", "volume"):
+        cluster.run(f"pcs constraint colocation add app with {name}")
+    cluster.run("pcs resource enable app volume --wait")
+    cluster.wait_until_ready()
+    cluster.switch_over()
+    cluster.wait_until_unbanned()
+    view = cluster.machines.view(cluster.standby)
+    assert view
+    assert list(view.started_on("app")) == [cluster.standby]
+
+
 @scenario("web", downtime_seconds=16, **ONE_MOVE)
 @scenario("postgres", downtime_seconds=20, **ONE_MOVE)
 def test_forced_failover_moves_service_to_banned_node(cluster: Cluster) -> None:

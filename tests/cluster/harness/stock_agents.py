@@ -1,7 +1,8 @@
 """The resource agents that move a floating IP without EIP Arbiter.
 
 `awseip` and `aws-vpc-move-ip` run unmodified, with Debian's AWS CLI. No package provides
-`ocf:heartbeat:eip`, so it is a fake with the same parameter and the same EC2 calls.
+`ocf:heartbeat:eip`, so it is a fake with the same parameter and the same EC2 calls. The home-made
+agent is a copy of that fake under a name that EIP Arbiter does not know.
 """
 
 from __future__ import annotations
@@ -76,7 +77,7 @@ def _prepare_aws_vpc_move_ip(environment: Environment) -> str:
     )
 
 
-def _prepare_fake_eip(environment: Environment) -> str:
+def _prepare_fake_eip(environment: Environment, provider: str = "heartbeat") -> str:
     aws = environment.aws
     environment.world.allow_actions(POLICY_NAME, *_ADDRESS_ACTIONS)
     for name, node in environment.world.nodes.items():
@@ -87,14 +88,18 @@ def _prepare_fake_eip(environment: Environment) -> str:
             instance=node.instance_id,
         )
         environment.cluster.node(name).install(
-            "/usr/lib/ocf/resource.d/heartbeat/eip", script, 0o755
+            f"/usr/lib/ocf/resource.d/{provider}/eip", script, 0o755
         )
     return (
-        f"ocf:heartbeat:eip elastic_ip={environment.world.addresses[IP_RESOURCE].public_ip}"
+        f"ocf:{provider}:eip elastic_ip={environment.world.addresses[IP_RESOURCE].public_ip}"
         " op start timeout=60s interval=0s on-fail=stop"
         " op monitor timeout=60s interval=10s on-fail=restart"
         " op stop timeout=60s interval=0s on-fail=block"
     )
+
+
+def _prepare_home_made_agent(environment: Environment) -> str:
+    return f"{_prepare_fake_eip(environment, 'acme')} meta eip-agent-moves-ip=true"
 
 
 def _install_aws_cli(environment: Environment) -> str:
@@ -125,5 +130,6 @@ STOCK_AGENTS: Mapping[str, Callable[[Environment], str]] = {
     "awseip": _prepare_awseip,
     "aws-vpc-move-ip": _prepare_aws_vpc_move_ip,
     "eip": _prepare_fake_eip,
+    "home-made": _prepare_home_made_agent,
 }
 """Functions that prepare the nodes, and return the arguments of `pcs resource create ID`."""

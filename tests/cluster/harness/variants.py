@@ -73,7 +73,8 @@ class Variant:
         size: The number of nodes.
         token_ms: Corosync's token timeout. The default is Corosync's own.
         properties: The cluster properties that differ from the reference setup.
-        defaults: The resource defaults that differ from the reference setup.
+        defaults: The resource defaults that differ from the reference setup. Here and in
+            `properties`, an empty value stands for Pacemaker's own default.
         layout: How the nodes reach AWS, as a key of the emulator's `LAYOUTS`.
         has_fencing: True if the cluster uses `fence_aws`.
         has_fallback: True if the nodes may move the IP themselves while the arbiter is down.
@@ -110,6 +111,11 @@ _WEB = Variant(
     followed_resource="website",
     placement=["resource group add website eip --before nginx"],
 )
+_DEFAULTS = replace(
+    _WEB,
+    properties={"no-quorum-policy": ""},
+    defaults={"resource-stickiness": "", "migration-threshold": ""},
+)
 _SLOW_NOTIFICATIONS = "ocf:pacemaker:Stateful notify_delay=2 op notify timeout=60"
 _SLOW_GROUP = Variant(
     partial(SlowService, group="service"),
@@ -121,6 +127,8 @@ VARIANTS: Mapping[str, Variant] = {
     "reference": Variant(UnmanagedNginx),
     "web": _WEB,
     "no-fallback": replace(_WEB, has_fallback=False),
+    "defaults": _DEFAULTS,
+    "defaults-no-fallback": replace(_DEFAULTS, has_fallback=False),
     "postgres": _Fenced(
         Postgres,
         defaults={"resource-stickiness": "10", "migration-threshold": "5"},  # As in PAF's guides.

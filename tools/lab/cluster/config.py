@@ -66,14 +66,22 @@ nodelist {{
 
 
 def build_initial_cib(properties: Mapping[str, str], defaults: Mapping[str, str]) -> str:
-    """Return a minimal CIB, which Pacemaker upgrades and completes when it starts."""
+    """Return a minimal CIB, which Pacemaker upgrades and completes when it starts.
+
+    A property or a default with an empty value is left out, so Pacemaker's own default applies.
+    """
+    section = ""
+    if pairs := _format_nvpairs("default", defaults):
+        section = (
+            f'<rsc_defaults><meta_attributes id="build-resource-defaults">{pairs}'
+            "</meta_attributes></rsc_defaults>"
+        )
     return (
         '<cib crm_feature_set="3.16.1" validate-with="pacemaker-3.9" admin_epoch="0" epoch="1"'
         ' num_updates="0"><configuration><crm_config>'
         f'<cluster_property_set id="cib-bootstrap-options">{_format_nvpairs("option", properties)}'
-        "</cluster_property_set></crm_config><nodes/><resources/><constraints/><rsc_defaults>"
-        f'<meta_attributes id="build-resource-defaults">{_format_nvpairs("default", defaults)}'
-        "</meta_attributes></rsc_defaults></configuration><status/></cib>\n"
+        "</cluster_property_set></crm_config><nodes/><resources/><constraints/>"
+        f"{section}</configuration><status/></cib>\n"
     )
 
 
@@ -82,4 +90,5 @@ def _format_nvpairs(kind: str, values: Mapping[str, str]) -> str:
         f"<nvpair id={quoteattr(f'{kind}-{name}')} name={quoteattr(name)}"
         f" value={quoteattr(value)}/>"
         for name, value in values.items()
+        if value
     )

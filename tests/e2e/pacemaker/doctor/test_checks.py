@@ -24,6 +24,8 @@ ALERT = f"<alert id='a' path='{ALERT_AGENT}'><recipient id='r' value='{PIPE}'/><
 READY_EIP = primitive("eip", "multiple-active=stop_unexpected")
 DEVICE = "<primitive id='fence' class='stonith' type='fence_aws'/>"
 FENCING = "stonith-enabled=true"
+DEFAULTS = """<rsc_defaults><meta_attributes id="defaults">
+<nvpair id="stickiness" name="resource-stickiness" value="1"/></meta_attributes></rsc_defaults>"""
 QUORUM_OUTPUT = """\
 Votequorum information
 ----------------------
@@ -52,7 +54,8 @@ def load(
 ) -> None:
     """Load a cluster that is set up, in which the checks run on the standby node n2."""
     text = build(resources, *constraints, options=f"dc-version=2.1.5 {options}", **more)
-    cluster.load(text.replace("</configuration>", f"<alerts>{alert}</alerts></configuration>"))
+    sections = f"<alerts>{alert}</alerts>{DEFAULTS}"
+    cluster.load(text.replace("</configuration>", f"{sections}</configuration>"))
     cluster.commands.install("crm_node", "echo n2")
     output = QUORUM_OUTPUT.format(*votes, "Activity blocked" * (votes[0] < votes[1]))
     cluster.commands.install("corosync-quorumtool", f"echo '{output}'")
