@@ -9,7 +9,8 @@ packages="$packages jq"
 packages="$packages awscli ca-certificates corosync crmsh curl iproute2 iptables libxml2-utils nftables procps"
 packages="$packages pacemaker pacemaker-cli-utils pcs resource-agents systemd util-linux"
 # The services and the fence agent of the real-cluster scenarios. fence_aws needs boto3 and requests.
-packages="$packages fence-agents nginx postgresql python3-boto3 python3-requests redis-server resource-agents-paf"
+packages="$packages fence-agents mariadb-server nginx postgresql python3-boto3 python3-requests"
+packages="$packages redis-server resource-agents-paf"
 # The agent's packages and the Ansible role
 packages="$packages dnf gnupg lintian man-db python3-apt rpm rpmlint"
 # The tests on other Debian releases
@@ -42,4 +43,5 @@ apt-get install -y -qq --no-install-recommends $missing >/dev/null
 for service in corosync nginx pacemaker postgresql redis-server; do
     case "$missing " in *" $service "*) systemctl --quiet disable "$service" 2>/dev/null || : ;; esac
 done
+case "$missing " in *" mariadb-server "*) systemctl --quiet disable mariadb 2>/dev/null || : ;; esac
 case "$missing " in *" pcs "*) systemctl --quiet disable pcsd pcsd-ruby 2>/dev/null || : ;; esac

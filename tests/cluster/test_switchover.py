@@ -93,7 +93,7 @@ def expect_refused_promotion(cluster: Cluster) -> None:
 @scenario("web", has_control=True, downtime_seconds=16, **ONE_MOVE)
 @scenario("overlay", in_ci=True, has_control=True, downtime_seconds=36, **ONE_MOVE)
 @scenario("postgres", has_control=True, downtime_seconds=20, **ONE_MOVE)
-@scenario("redis", has_control=True, downtime_seconds=32, **ONE_MOVE)
+@scenario("mariadb", "redis", has_control=True, downtime_seconds=32, **ONE_MOVE)
 def test_switchover_moves_service_with_one_gap(cluster: Cluster) -> None:
     """Fails with "use a preference", because `web` has infinite stickiness."""
     cluster.switch_over()
@@ -382,7 +382,7 @@ def test_switchover_to_stalled_replica_loses_no_write_if_target_loses_aws(cluste
 
 
 @scenario(
-    "redis",
+    "redis-ipaddr2",
     has_control=True,
     downtime_seconds=80,
     moves=2,  # After the ban has ended, Pacemaker can promote the old primary again.

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from tests.cluster.harness.client_network import ClientNetwork
 from tests.cluster.harness.history import Attempt
-from tests.cluster.harness.services.base import Service
+from tests.cluster.harness.services.base import ReadOnlyError, Service
 
 _INTERVAL_SECONDS = 0.1
 
@@ -52,8 +52,8 @@ class Client:
         while not self._stopped.wait(_INTERVAL_SECONDS):
             try:
                 self._use_one_connection()
-            except OSError:
-                self._record(None)
+            except OSError as error:
+                self._record(None, is_refused=isinstance(error, ReadOnlyError))
 
     def _use_one_connection(self) -> None:
         with self._service.connect(self.network.address) as send:
@@ -61,5 +61,5 @@ class Client:
                 self._record(send(len(self._attempts)))
                 time.sleep(_INTERVAL_SECONDS)
 
-    def _record(self, node: str | None) -> None:
-        self._attempts.append(Attempt(len(self._attempts), time.monotonic(), node))
+    def _record(self, node: str | None, *, is_refused: bool = False) -> None:
+        self._attempts.append(Attempt(len(self._attempts), time.monotonic(), node, is_refused))

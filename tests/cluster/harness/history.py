@@ -17,11 +17,13 @@ class Attempt:
         number: The request's unique number, which a database stores as a row.
         at: The `time.monotonic()` value when the request ended.
         node: The node that acknowledged the request, or None if the request failed.
+        is_refused: True if the request failed because it reached a read-only database.
     """
 
     number: int
     at: float
     node: str | None
+    is_refused: bool = False
 
 
 @dataclass(frozen=True)

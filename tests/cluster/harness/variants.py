@@ -15,8 +15,9 @@ from tests.cluster.harness.cluster import Cluster
 from tests.cluster.harness.fencing import FENCE_AGENT
 from tests.cluster.harness.scenario import Case
 from tests.cluster.harness.services.base import Service
+from tests.cluster.harness.services.mariadb import MariaDb
 from tests.cluster.harness.services.postgres import BIN_DIR, Postgres
-from tests.cluster.harness.services.redis import Redis
+from tests.cluster.harness.services.redis import Redis, WritableRedis
 from tests.cluster.harness.services.web import (
     ClonedNginx,
     ClonedSlowService,
@@ -33,6 +34,7 @@ from tools.lab.environment import FAKE_SYSTEMCTL, Environment, install_agents, r
 FILE_BY_PACKAGE = {
     "awscli": Path("/usr/bin/aws"),
     "fence-agents": FENCE_AGENT,
+    "mariadb-server": Path("/usr/bin/mariadb-install-db"),
     "nginx": Path("/usr/sbin/nginx"),
     "postgresql": BIN_DIR / "initdb",
     "python3-boto3": Path("/usr/lib/python3/dist-packages/boto3"),
@@ -116,6 +118,14 @@ _DEFAULTS = replace(
     properties={"no-quorum-policy": ""},
     defaults={"resource-stickiness": "", "migration-threshold": ""},
 )
+_REDIS = _Fenced(
+    Redis,
+    defaults={"resource-stickiness": "100", "migration-threshold": "INFINITY"},
+    placement=[
+        "constraint colocation add eip with Promoted redis-clone",
+        "constraint order promote redis-clone then start eip",
+    ],
+)
 _SLOW_NOTIFICATIONS = "ocf:pacemaker:Stateful notify_delay=2 op notify timeout=60"
 _SLOW_GROUP = Variant(
     partial(SlowService, group="service"),
@@ -138,15 +148,16 @@ VARIANTS: Mapping[str, Variant] = {
             "constraint order promote db-clone then start eip symmetrical=false",
         ],
     ),
-    "redis": _Fenced(
-        Redis,
+    "mariadb": _Fenced(
+        MariaDb,
         defaults={"resource-stickiness": "100", "migration-threshold": "INFINITY"},
         placement=[
-            "constraint colocation add eip with Promoted redis-clone",
-            "constraint order promote redis-clone then start eip",
+            "constraint colocation add eip with Promoted db-clone",
+            "constraint order promote db-clone then start eip",
         ],
-        has_private_ip_resource=True,
     ),
+    "redis": _REDIS,
+    "redis-ipaddr2": replace(_REDIS, create_service=WritableRedis, has_private_ip_resource=True),
     "overlay": Variant(
         partial(SlowService, delay_seconds=5),
         defaults={"resource-stickiness": "1000", "migration-threshold": "3"},

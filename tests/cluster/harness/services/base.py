@@ -19,6 +19,10 @@ Send = Callable[[int], str]
 """Sends a numbered request and returns the node that acknowledged it, or raises `OSError`."""
 
 
+class ReadOnlyError(ConnectionError):
+    """A database has received a write, and has refused it because it is read-only."""
+
+
 class Service(abc.ABC):
     """A service that Pacemaker manages, and that clients reach through the floating IP.
 

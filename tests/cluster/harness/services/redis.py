@@ -5,8 +5,8 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator
 
-from tests.cluster.harness.services.base import Send, Service, open_socket
-from tools.lab.cluster import network
+from tests.cluster.harness.services.base import ReadOnlyError, Send, open_socket
+from tests.cluster.harness.services.database import AGENT_CLIENT, READ_ONLY_FILE, Database
 from tools.lab.cluster.protocol import ClusterError
 
 _PORT = 6379
@@ -20,33 +20,30 @@ appendonly yes
 appendfsync always
 repl-diskless-sync-delay 0
 syslog-ident {node}
+include {read_only_file}
 """
-_AGENT_CLIENT = "/usr/local/bin/redis-cli-for-pacemaker"
-_AGENT_CLIENT_SCRIPT = '#!/bin/sh\nsleep {seconds}\nexec /usr/bin/redis-cli "$@"\n'
 _CONFIG_REPLY_LINES = 5
 
 
-class Redis(Service):
+class Redis(Database):
     """A primary and a replica, with the operations that the resource agent recommends."""
 
     resource = "redis"
     top_resource = "redis-clone"
-    is_promotable = True
+    server_process = "redis-server"
+    client_program = "/usr/bin/redis-cli"
+    read_only_setting = "replicaof no-such-master 6379\n"
 
     def install(self) -> None:
         """Configure Redis and create its clone."""
-        # A replica connects to the primary by its node name.
-        hosts = ["127.0.0.1 localhost\n"]
+        self.prepare_nodes()
         for name in self.cluster.nodes:
-            node = self.cluster.node(name)
-            node.install(_CONFIG_FILE, _SETTINGS.format(node=name))
-            self.delay_resource_agent(name, 0)
-            hosts.append(f"{network.get_ring_address(node.number)} {name}\n")
-        self.cluster.install("/etc/hosts", "".join(hosts))
+            settings = _SETTINGS.format(node=name, read_only_file=READ_ONLY_FILE)
+            self.cluster.node(name).install(_CONFIG_FILE, settings)
         self.cluster.shell(
             "n1",
             f"pcs resource create {self.resource} ocf:heartbeat:redis config={_CONFIG_FILE}"
-            f" client_bin={_AGENT_CLIENT} promotable notify=true interleave=true priority=1",
+            f" client_bin={AGENT_CLIENT} promotable notify=true interleave=true priority=1",
         )
 
     @contextlib.contextmanager
@@ -59,7 +56,10 @@ class Redis(Service):
 
             def send(number: int) -> str:
                 connection.sendall(b"SADD numbers %d\r\n" % number)
-                if not replies.readline().startswith(b":"):
+                reply = replies.readline()
+                if reply.startswith(b"-READONLY"):
+                    raise ReadOnlyError(f"number {number} was refused")
+                if not reply.startswith(b":"):
                     raise ConnectionError(f"number {number} was not acknowledged")
                 return node
 
@@ -73,21 +73,18 @@ class Redis(Service):
         """Return True if a replica is connected to the primary."""
         return "master_link_status:up" in self._read_replication_state(standby)
 
-    def crash(self, node: str) -> None:
-        """Kill the server on a node."""
-        self.cluster.node(node).kill("redis-server")
-
     def read_stored_numbers(self, node: str, /) -> set[int]:
         """Return the client's numbers on a primary or a replica."""
         return set(map(int, self.cluster.shell(node, "redis-cli smembers numbers").split()))
-
-    def delay_resource_agent(self, node: str, seconds: float) -> None:
-        """Delay each command that the resource agent sends to Redis, as a busy node would."""
-        script = _AGENT_CLIENT_SCRIPT.format(seconds=seconds)
-        self.cluster.node(node).install(_AGENT_CLIENT, script, 0o755)
 
     def _read_replication_state(self, node: str) -> str:
         try:
             return self.cluster.shell(node, "redis-cli info replication")
         except ClusterError:
             return ""
+
+
+class WritableRedis(Redis):
+    """Redis with its default behavior: it starts as a writable primary."""
+
+    read_only_setting = ""
