@@ -35,6 +35,7 @@ _MAX_SCRIPT_BYTES = 256 * 1024
 _COMMENT = re.compile(r"^\s*#.*", re.MULTILINE)
 _ASSOCIATES_ADDRESS = re.compile(r"(?<!dis)associate[-_]?address", re.IGNORECASE)
 """The call as the AWS CLI, boto3 and the Query API spell it."""
+_DUMMY_STATE_FILE = re.compile(r"HA_VARRUN\S*/Dummy-")
 _OTHER_WORK = re.compile(
     r"systemctl\W+(?:--\S+\s+)*(?:re)?start|\bservice\s+\S+\s+(?:re)?start|/etc/init\.d/"
     r"|start-stop-daemon|\bnohup\b|\b(?:docker|podman)\s+(?:run|start)|\bmount\s+[-/$\"]"
@@ -99,6 +100,11 @@ def find_obstacle(configuration: Configuration, resource: ET.Element) -> str:
 def associates_address(definition: ET.Element) -> bool:
     """Return True if a primitive's or template's OCF script associates an Elastic IP."""
     return _ASSOCIATES_ADDRESS.search(read_script(definition)) is not None
+
+
+def uses_dummy_state_file(definition: ET.Element) -> bool:
+    """Return True if an OCF script has the state file of `ocf:pacemaker:Dummy`, as a copy does."""
+    return _DUMMY_STATE_FILE.search(read_script(definition)) is not None
 
 
 def read_script(definition: ET.Element) -> str:

@@ -143,6 +143,31 @@ def test_marked_agent_is_replaced_and_restored(cluster: FakeCluster, capsys: Out
     assert_leave_restores_everything(cluster, original)
 
 
+@pytest.mark.parametrize(
+    ("folder", "is_kept"), [("${HA_VARRUN%%/}", True), ("${HA_RSCTMP}", False)]
+)
+def test_leave_keeps_the_state_file_of_the_dummy_only_for_an_agent_that_shares_it(
+    cluster: FakeCluster, script: Path, folder: str, is_kept: bool
+) -> None:
+    script.write_text(f'{ASSOCIATE}touch "{folder}/Dummy-${{OCF_RESOURCE_INSTANCE}}.state"\n')
+    cluster.start(group(MARKED, WEB))
+    assert cluster.run_setup() == 0
+    assert cluster.run_setup(leave=True) == 0
+    assert (("eip", "n1") in cluster.dummy_files) is is_kept
+
+
+@pytest.mark.usefixtures("script")
+def test_leave_names_the_state_file_if_a_home_made_agent_does_not_find_the_ip(
+    cluster: FakeCluster, capsys: Output
+) -> None:
+    cluster.start(group(MARKED, WEB))
+    assert cluster.run_setup() == 0
+    cluster.broken_agents = {"public"}
+    assert cluster.run_setup(leave=True) == 1
+    assert "state file" in capsys.readouterr().err
+    assert cluster.get_type("eip") == "Dummy"
+
+
 @pytest.mark.usefixtures("script")
 def test_unmarked_agent_is_refused_until_the_printed_command_has_marked_it(
     cluster: FakeCluster, capsys: Output

@@ -18,6 +18,7 @@ from eip_agent import status
 from eip_agent.cluster import ClusterError
 from eip_agent.config import Settings
 from eip_agent.pacemaker import manager, runner, scheduler
+from eip_agent.pacemaker.movers import STOCK_AGENTS, identify_agent
 from eip_agent.pacemaker.setup import NotReadyError, OtherNodeError, SetupError, checks
 from eip_agent.pacemaker.setup.definitions import get_agent
 from eip_agent.pacemaker.setup.edits import Command, Plan
@@ -148,9 +149,15 @@ def _check_new_agents(plan: Plan) -> None:
 def _describe_probe(primitive: ET.Element) -> str:
     """Return what a resource's agent needs in order to find its IP."""
     if primitive.get("type") != "IPaddr2":
-        return (
+        needs = (
             f"{get_agent(primitive)} needs its programs, such as the AWS CLI, and its EC2 "
             "permissions on every node."
+        )
+        if identify_agent(primitive) in STOCK_AGENTS:
+            return needs
+        return (
+            f"{needs} If its monitor checks a state file, delete that file on all other nodes, "
+            "and create it on this node."
         )
     values = {pair.get("name"): pair.get("value") for pair in primitive.iter("nvpair")}
     return (

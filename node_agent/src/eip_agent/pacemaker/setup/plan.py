@@ -13,7 +13,7 @@ from eip_contract.service import ServiceState
 from eip_agent.cluster import Cluster
 from eip_agent.pacemaker.cib import Configuration, get_property
 from eip_agent.pacemaker.constraints import MOVE_PREFIX, PREFERENCE_PREFIX
-from eip_agent.pacemaker.movers import STOCK_AGENTS, identify_agent
+from eip_agent.pacemaker.movers import STOCK_AGENTS, identify_agent, uses_dummy_state_file
 from eip_agent.pacemaker.services import ClusterView
 from eip_agent.pacemaker.setup import (
     NotReadyError,
@@ -229,7 +229,8 @@ def _plan_resource_swap(
         )
         patch = Patch(cib)
         patch.replace(old, new)
-        if old.get("type") == "Dummy":  # Its state file would mislead a later setup.
+        # The Dummy's state file would mislead a later setup, but the restored agent can need it.
+        if old.get("type") == "Dummy" and not uses_dummy_state_file(new):
             plan.commands.append(("crm_resource", "--force-stop", *resource))
         plan.commands.append(patch.to_command())
         # Outside of the cluster, `crm_resource` does not evaluate the rules for a node.
