@@ -25,6 +25,7 @@ NIGHTLY_FOLDERS = ("e2e/packages",)
 """Folders in which every test gets the marker `nightly`."""
 CPU_BOUND_FOLDERS = (
     "e2e/exhaustive",
+    "e2e/generated_clusters",
     "e2e/packages",
     "e2e/simulation",
     "simulation",

@@ -34,9 +34,10 @@ FIXED_PARTS = {
     "cluster": f"{PYTEST} -m nightly tests/cluster",
     "distros": f"{RUN} tools.lab.distributions",
 }
-# The batches of `sim` and `faults` are large enough to fail if a check was never evaluated.
+# A batch of `sim`, `generated` or `faults` also fails if one of its checks was never evaluated.
 RANDOM_PARTS = {
     "sim": [f"{RUN} tests.simulation --seeds 500 --first $SEED"],
+    "generated": [f"{RUN} tests.e2e.generated_clusters --seeds 200 --first $SEED"],
     "faults": [f"CLUSTER_FIRST_SEED=$SEED CLUSTER_SEEDS=42 {PYTEST} tests/cluster/test_random.py"],
     "hostile": [
         f"{RUN} tests.support.agent.hostile --inputs 20000 --seed $SEED --python $AGENT_PYTHON",

@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [tests, cluster, distros, sim, faults, hostile] # The parts of tools/soak.py
+        part: [tests, cluster, distros, sim, generated, faults, hostile] # The parts of tools/soak.py
     runs-on: ubuntu-24.04
     container:
       image: debian:12

@@ -1,0 +1,159 @@
+"""Runs Pacemaker's tools on a CIB, and reads from its scheduler where the resources run.
+
+This module must not import the product, not even its XML parser. Otherwise, a defect could change
+the expected result together with the actual result.
+"""
+
+from __future__ import annotations
+
+import functools
+import os
+import subprocess
+import tempfile
+import xml.etree.ElementTree as ET
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import NamedTuple
+
+TOOLS = ("cibadmin", "crm_mon", "crm_resource", "crm_simulate")
+PROMOTED_SCORE, UNPROMOTED_SCORE = "10", "5"
+"""The promotion scores that `ocf:pacemaker:Stateful` sets."""
+
+_FILE = "cib.xml"
+_SIMULATE = (
+    "crm_simulate",
+    "--simulate",
+    "--output-as=xml",
+    f"--xml-file={_FILE}",
+    f"--save-output={_FILE}",
+)
+_MAX_TRANSITIONS = 6
+"""A cluster that needs more transitions than this keeps moving its resources."""
+
+
+class ToolError(Exception):
+    """One of Pacemaker's tools has failed."""
+
+
+class ToolResult(NamedTuple):
+    """The CIB after one of Pacemaker's tools has run, and the tool's standard output."""
+
+    cib: str
+    output: str
+
+
+@dataclass(frozen=True)
+class State:
+    """A cluster after Pacemaker has finished reacting.
+
+    Attributes:
+        cib: The CIB.
+        places: Each (resource, node) that is started or promoted, except for the fence device. The
+            set is empty if Pacemaker never comes to rest, because then nothing runs reliably.
+    """
+
+    cib: str
+    places: frozenset[tuple[str, str]]
+
+    @property
+    def server(self) -> str:
+        """The node that has both the IP and the application, or "" if no node does."""
+        nodes = (node for name, node in self.places if name == "ip")
+        return next((node for node in nodes if ("app", node) in self.places), "")
+
+    @property
+    def nodes(self) -> list[str]:
+        """The names of all nodes."""
+        return [each.attrib["uname"] for each in parse(self.cib).iterfind("*/nodes/node")]
+
+    @property
+    def running(self) -> set[str]:
+        """The resources that are started or promoted on any node."""
+        return {name for name, _ in self.places}
+
+    def has_moved_from(self, before: State) -> bool:
+        """Return True if another node serves, and all that ran on the old node still runs."""
+        on_old_node = {name for name, node in before.places if node == before.server}
+        return self.server not in ("", before.server) and on_old_node <= self.running
+
+    def after(self, *commands: Sequence[str]) -> State:
+        """Run some of Pacemaker's tools, and then let Pacemaker react."""
+        cib = self.cib
+        for command in commands:
+            cib = run_tool(cib, *command).cib
+        return settle(cib)
+
+    def with_standby(self, *nodes: str) -> State:
+        """Put exactly these nodes in standby mode, and let Pacemaker react."""
+        return settle(set_standby(self.cib, *nodes))
+
+
+def settle(cib: str) -> State:
+    """Run the scheduler's transitions until it has nothing left to do."""
+    for _ in range(_MAX_TRANSITIONS):
+        cib, output = run_tool(cib, *_SIMULATE)
+        result = parse(output)
+        places = frozenset(
+            (resource.attrib["id"], node.attrib["name"])
+            for resource in result.iterfind("revised_cluster_status/resources//resource")
+            if resource.get("role") in ("Started", "Promoted") and resource.get("id") != "fence"
+            for node in resource.iterfind("node")
+        )
+        if result.find("actions/*") is None:
+            return State(cib, places)
+        cib = _update_promotion_scores(cib, places)
+    return State(cib, frozenset())
+
+
+def _update_promotion_scores(cib: str, places: frozenset[tuple[str, str]]) -> str:
+    """Stand in for the resource agents, which give the promoted instance the highest score.
+
+    If a stopped instance kept the highest score, the scheduler could restart the promoted
+    instance forever, with or without `awseip`.
+    """
+    root = parse(cib)
+    for node in root.iterfind("status/node_state"):
+        for pair in node.iterfind("transient_attributes//nvpair"):
+            prefix, _, name = pair.attrib["name"].partition("-")
+            if prefix == "master":
+                is_promoted = (name, node.attrib["uname"]) in places
+                pair.set("value", PROMOTED_SCORE if is_promoted else UNPROMOTED_SCORE)
+    return ET.tostring(root, "unicode")
+
+
+def set_standby(cib: str, *nodes: str) -> str:
+    """Return a CIB in which exactly these nodes are in standby mode."""
+    root = parse(cib)
+    for node in root.iterfind("configuration/nodes/node"):
+        name = node.attrib["uname"]
+        del node[:]
+        if name in nodes:
+            pairs = ET.SubElement(node, "instance_attributes", id=f"{name}-attributes")
+            ET.SubElement(pairs, "nvpair", id=f"{name}-standby", name="standby", value="on")
+    return ET.tostring(root, "unicode")
+
+
+@functools.lru_cache(maxsize=200)
+def run_tool(cib: str, *command: str) -> ToolResult:
+    """Run one of Pacemaker's tools on a CIB, or raise `ToolError`.
+
+    Starting these processes takes almost all the time of a run, so the results are cached.
+    """
+    with tempfile.TemporaryDirectory() as folder:
+        path = Path(folder, _FILE)
+        path.write_text(cib)
+        environment = {**os.environ, "CIB_file": str(path), "CIB_shadow_dir": folder}
+        environment.pop("CIB_shadow", None)
+        process = subprocess.run(
+            command, cwd=folder, env=environment, capture_output=True, text=True, check=False
+        )
+        if process.returncode:
+            raise ToolError(f"{command[0]}: exit status {process.returncode}: {process.stderr}")
+        return ToolResult(path.read_text(), process.stdout)
+
+
+def parse(text: str) -> ET.Element:
+    """Parse XML without losing its comments."""
+    parser = ET.XMLParser(target=ET.TreeBuilder(insert_comments=True))  # noqa: S314
+    return ET.fromstring(text, parser)  # noqa: S314 - trusted output of Pacemaker

@@ -1,0 +1,112 @@
+"""Lets the shipped code read and change a generated cluster.
+
+The plans, the commands and the predictions are the product's. This module only decides when they
+run, which is otherwise the job of `eip-agent setup` and of the daemon.
+"""
+
+from __future__ import annotations
+
+import tempfile
+import time
+import xml.etree.ElementTree as ET
+from collections.abc import Callable
+from typing import Any
+from unittest import mock
+
+from eip_agent.cluster import Change, Cluster, ClusterError, SetPreference
+from eip_agent.pacemaker import manager, runner, scheduler
+from eip_agent.pacemaker.services import ClusterView
+from eip_agent.pacemaker.setup import SetupError
+from eip_agent.pacemaker.setup.edits import Plan
+from eip_agent.pacemaker.setup.plan import plan_leave, plan_setup
+
+from tests.e2e.generated_clusters.cib_builder import IPS
+from tests.e2e.generated_clusters.oracle import State, parse, run_tool, settle
+
+ERRORS = (ClusterError, SetupError)
+"""The exceptions with which the product refuses a cluster."""
+
+_TIMEOUT_SECONDS = 100
+
+
+def set_up(state: State) -> State:
+    """Run `eip-agent setup --allow-dummy`, and let Pacemaker react."""
+
+    def create_plan(view: ClusterView, cluster: Cluster) -> Plan:
+        ips = {name: IPS[name] for name in cluster.services}
+        return plan_setup(view, cluster, ips, "/run/eip-agent/alerts", allow_dummy=True)
+
+    return settle(_run_plans(state, create_plan))
+
+
+def leave(state: State) -> str:
+    """Run `eip-agent setup --leave`, and return the CIB."""
+    return _run_plans(state, lambda *both: plan_leave(*both, is_agent_enabled=False))
+
+
+def apply(state: State, change: Change, node: str) -> State:
+    """Let a node's agent make a change, and let Pacemaker react."""
+    return state.after(*manager.build_commands(change, *_read(state.cib, node), time.time()))
+
+
+def record_holders(state: State) -> State:
+    """Let the agents write their preferences, as they do after the IPs have arrived."""
+    _, cluster = _read(state.cib, "n1")
+    if cluster.has_fencing:
+        return state
+    # As in `changes.py`, a service with several IPs gets only one preference.
+    names = {service.anchor: name for name, service in sorted(cluster.services.items())}
+    for name in names.values():
+        service = cluster.services[name]
+        for node in set(service.active_on) - {service.preferred_node}:
+            state = apply(state, SetPreference(name, node), node)
+    return state
+
+
+def accepts_switchover(state: State, target: str) -> bool:
+    """Return the prediction without which the target's agent does not begin a switchover."""
+    run = runner.run
+
+    def run_on_busy_machine(*command: str, **options: Any) -> str:
+        return run(*command, **{**options, "timeout_seconds": _TIMEOUT_SECONDS})
+
+    view, _ = _read(state.cib, target)
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        mock.patch.object(runner, "run", run_on_busy_machine),
+    ):
+        return scheduler.could_run(view, "ip", target, folder)
+
+
+def _read(cib: str, node: str) -> tuple[ClusterView, Cluster]:
+    """Return what the agent of a node reads. It follows every resource that has an IP."""
+    status = run_tool(cib, "crm_mon", "-1", "--inactive", "--output-as=xml").output
+    view = ClusterView(runner.parse_xml(cib, "cibadmin"), runner.parse_xml(status, "crm_mon"))
+    followed = [name for name in IPS if name in view.configuration.top_levels]
+    return view, view.build_cluster(node, followed)
+
+
+def _run_plans(state: State, create_plan: Callable[[ClusterView, Cluster], Plan]) -> str:
+    """Make a plan's changes to the CIB on each node that has an IP, and return the CIB."""
+    cib = state.cib
+    for node in sorted({node for name, node in state.places if name in IPS}):
+        plan = create_plan(*_read(cib, node))
+        for command in (*plan.commands, *plan.final_commands):
+            if command[0] == "cibadmin":  # The other commands need Pacemaker's daemons.
+                cib = run_tool(cib, *command).cib
+        cib = _rename_agents_in_history(cib)
+    return cib
+
+
+def _rename_agents_in_history(cib: str) -> str:
+    """Stand in for the probes with which a new resource agent finds its resource running.
+
+    The history keeps the digest of the old parameters, so the scheduler restarts the resource in
+    place. The tests in tests/e2e/pacemaker/setup check that a real swap restarts nothing.
+    """
+    root = parse(cib)
+    for name in IPS:
+        for primitive in root.iterfind(f"configuration//primitive[@id='{name}']"):
+            for history in root.iterfind(f"status//lrm_resource[@id='{name}']"):
+                history.attrib.update({key: primitive.attrib[key] for key in ("provider", "type")})
+    return ET.tostring(root, "unicode")
