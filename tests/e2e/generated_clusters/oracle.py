@@ -92,7 +92,10 @@ class State:
 def settle(cib: str) -> State:
     """Run the scheduler's transitions until it has nothing left to do."""
     for _ in range(_MAX_TRANSITIONS):
-        cib, output = run_tool(cib, *_SIMULATE)
+        try:
+            cib, output = run_tool(cib, *_SIMULATE)
+        except ToolError:  # The scheduler has produced a transition that cannot finish.
+            break
         result = parse(output)
         places = frozenset(
             (resource.attrib["id"], node.attrib["name"])

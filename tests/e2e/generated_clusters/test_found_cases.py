@@ -22,6 +22,19 @@ CASES: dict[str, tuple[Property, Facts]] = {
             "colocate ip app-clone:Promoted INFINITY",
         ),
     ),
+    "clone is confined to one node by a volume": (
+        check_switchover,
+        (
+            "clone locks",
+            "primitive ip",
+            "primitive volume",
+            "clone app",
+            "colocate APP volume INFINITY",
+            "colocate APP locks-clone INFINITY",
+            "colocate ip app-clone INFINITY",
+            "built on n1",
+        ),
+    ),
 }
 
 
@@ -29,3 +42,18 @@ CASES: dict[str, tuple[Property, Facts]] = {
 def test_property_is_evaluated_and_holds(check: Property, facts: Facts) -> None:
     result = check_cluster(facts, [check])
     assert (result.evaluated, result.violations) == ({check}, {})
+
+
+def test_switchover_is_not_evaluated_if_standby_mode_causes_an_invalid_transition() -> None:
+    facts = (
+        "primitive volume",
+        "primitive cache",
+        "clone app",
+        "primitive ip",
+        "order cache APP",
+        "colocate ip app-clone INFINITY",
+        "colocate APP volume INFINITY",
+        "locate cache n2 -INFINITY",
+    )
+    result = check_cluster(facts, [check_switchover])
+    assert (result.is_usable, result.evaluated, result.violations) == (True, set(), {})

@@ -65,6 +65,8 @@ class Configuration:
         self._together: dict[str, set[str]] = defaultdict(set)
         self._needs: dict[str, set[str]] = defaultdict(set)
         self._follows: dict[str, set[str]] = defaultdict(set)
+        # For each part: the parts to whose nodes a mandatory colocation confines it.
+        self._confined_to: dict[str, set[str]] = defaultdict(set)
         for top_level in cib.iterfind("configuration/resources/*[@id]"):
             if top_level.tag != "template":
                 self._add_resource(top_level)
@@ -105,9 +107,14 @@ class Configuration:
         These are the anchors, and every other part that runs on a single node. Otherwise such a
         part would stay behind, and whatever is colocated with both it and an anchor would stop.
         """
-        parts = (part for part in self.find_service(name) if self._node_limits.get(part, 1) == 1)
+        parts = filter(self._is_on_single_node, self.find_service(name))
         top_levels = (self.top_levels[part] for part in parts)
         return list(dict.fromkeys((*self.find_anchors(name), *top_levels)))
+
+    def _is_on_single_node(self, part: str) -> bool:
+        """Return True if a part can serve on only one node, by its own limit or by a colocation."""
+        confining = _find_reachable([part], self._confined_to)
+        return any(self._node_limits.get(each, 1) == 1 for each in confining)
 
     def is_cloned(self, part: str) -> bool:
         """Return True if a part belongs to a clone."""
@@ -207,13 +214,16 @@ class Configuration:
             if not is_binding or self._allows_replica(primary, primary_role):
                 continue
             self._together[dependent].add(primary)
+            is_confined = is_mandatory and not self._allows_replica(dependent, dependent_role)
+            if is_confined:
+                self._confined_to[dependent].add(primary)
             # Resources that depend on the same clone can use different instances of it.
             if primary in self._promoted_max and (
                 not is_promoted or self._promoted_max[primary] > 1
             ):
                 continue
             self._follows[dependent].add(primary)
-            if is_mandatory and not self._allows_replica(dependent, dependent_role):
+            if is_confined:
                 self._together[primary].add(dependent)
 
     def _allows_replica(self, part: str, role: str) -> bool:
