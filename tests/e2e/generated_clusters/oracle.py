@@ -78,7 +78,7 @@ class State:
         return self.server not in ("", before.server) and on_old_node <= self.running
 
     def after(self, *commands: Sequence[str]) -> State:
-        """Run some of Pacemaker's tools, and then let Pacemaker react."""
+        """Run commands on a copy of the CIB, and return the state once the scheduler is idle."""
         cib = self.cib
         for command in commands:
             cib = run_tool(cib, *command).cib

@@ -26,7 +26,7 @@ _MAX_UNUSABLE_SHARE = 0.25
 
 @dataclass
 class Result:
-    """The outcome for one cluster.
+    """The result of checking the properties in one generated cluster.
 
     Attributes:
         facts: The cluster's description.

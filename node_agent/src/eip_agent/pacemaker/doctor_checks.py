@@ -76,7 +76,7 @@ def _run_remote_node_check(view: ClusterView, resources: Iterable[str]) -> Itera
 
 
 def check_links(links: corosync.Links) -> Iterator[Finding]:
-    """Note that Corosync is too old to show its links. The daemon reports any other error."""
+    """Yield a note if Corosync is too old to report link status. The daemon reports errors."""
     if not links.is_supported:
         message = "Corosync before 3.1 does not show its links, so a failover takes longer"
         yield Finding(Level.NOTE, "Corosync", message)

@@ -56,7 +56,7 @@ def _encode_versioned_attributes(state: ClusterState) -> ItemUpdate:
 
 
 def _encode_cluster(state: ClusterState) -> dict[str, Any]:
-    """Return the versioned attributes that belong to no registered node and to no floating IP."""
+    """Return the cluster-wide attributes of the DynamoDB item that its version number protects."""
     return {
         "table_id": state.table_id,
         "membership": to_map(state.membership),
