@@ -197,10 +197,10 @@ class EmulatedAccount:
             self._throttled_functions.remove(request["FunctionName"])
         return {}
 
-    def _invoke_unless_throttled(self, name: str, payload: bytes) -> Any:
+    def _invoke_unless_throttled(self, name: str, payload: bytes, **options: bool) -> Any:
         if self.aws.functions.get(name).spec.name in self._throttled_functions:
             raise WireError("TooManyRequestsException", "Rate Exceeded.", 429)
-        return self._invoke(name, payload)
+        return self._invoke(name, payload, **options)
 
     def _apply_bus_policy(self, request: Request) -> Reply | None:
         """Fake the bus policy, which the tests of the template evaluate with an IAM simulator."""

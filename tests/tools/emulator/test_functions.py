@@ -113,6 +113,26 @@ def test_invocations_beyond_environment_limit_wait(aws: AwsEmulator) -> None:
     assert len({r.result["pid"] for r in results}) <= MAX_ENVIRONMENTS
 
 
+def test_caller_does_not_wait_behind_queued_events(
+    aws: AwsEmulator, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("tools.lab.emulator.pool.MAX_ENVIRONMENTS", 1)
+    function, release = _copy_worker(aws, timeout_seconds=120), tmp_path / "release"
+    endless_event = json.dumps({"until_file": str(tmp_path / "never")}).encode()
+    with ThreadPoolExecutor(22) as pool:
+        try:
+            pool.submit(function.invoke, json.dumps({"until_file": str(release)}).encode())
+            eventually(function.environments, seconds=30)
+            for _ in range(20):
+                pool.submit(function.invoke, endless_event, is_async=True)
+            caller = pool.submit(function.invoke, b"{}")
+            eventually(lambda: function._waiting_callers, seconds=30)  # noqa: SLF001
+            release.touch()
+            assert caller.result(timeout=30).error is None
+        finally:
+            function.kill()
+
+
 def test_killed_idle_environment_is_replaced(aws: AwsEmulator) -> None:
     pid = aws.invoke("Worker", {}).result["pid"]
     os.kill(pid, signal.SIGKILL)

@@ -72,14 +72,14 @@ class Functions:
         allowed = {(principal, source_arn), (principal, "")} & set(function.permissions)
         return None if allowed else "NO_PERMISSIONS"
 
-    def invoke(self, name: str, payload: bytes) -> Invocation:
-        """Invoke a function synchronously.
+    def invoke(self, name: str, payload: bytes, *, is_async: bool = False) -> Invocation:
+        """Invoke a function, and wait for the result. `is_async` marks an event from the queue.
 
         Raises:
             WireError: The function does not exist, or the emulator has shut down.
         """
         function = self.get(name)
-        invocation = function.invoke(payload)
+        invocation = function.invoke(payload, is_async=is_async)
         self._put_metric("AWS/Lambda", "Invocations", FunctionName=function.spec.name)
         failed = int(invocation.error is not None)
         self._put_metric("AWS/Lambda", "Errors", failed, FunctionName=function.spec.name)
@@ -99,7 +99,7 @@ class Functions:
             self._scheduler.run(_STALL_POLL_SECONDS, retry)
             return
         try:
-            if self.invoke(function.spec.arn, payload).error is None:
+            if self.invoke(function.spec.arn, payload, is_async=True).error is None:
                 return
         except WireError:
             return  # The emulator has shut down.

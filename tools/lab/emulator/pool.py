@@ -43,16 +43,17 @@ class Function:
         self._idle: list[Environment] = []
         self._busy: set[Environment] = set()
         self._starting = 0
+        self._waiting_callers = 0
         self._closed = False
 
-    def invoke(self, payload: bytes) -> Invocation:
+    def invoke(self, payload: bytes, *, is_async: bool = False) -> Invocation:
         """Run one invocation in an idle environment, or in a new one.
 
         Raises:
             WireError: The emulator has shut down.
         """
         with self._lock:
-            self._lock.wait_for(self._has_capacity)
+            self._wait_for_capacity(is_async=is_async)
             if self._closed:
                 raise WireError("ServiceException", "The emulator has shut down.", 500)
             cold, spec = not self._idle, self.spec
@@ -70,6 +71,20 @@ class Function:
                 self._lock.notify_all()
             if not is_spec_current:
                 environment.kill()
+
+    def _wait_for_capacity(self, *, is_async: bool) -> None:
+        """Wait for an environment, and let synchronous callers go first. Call this with the lock.
+
+        With its default quota of 1,000 environments, Lambda does not make a caller wait behind the
+        few hundred events that an outage leaves in the queue. Only this machine's limits would.
+        """
+        if is_async:
+            self._lock.wait_for(lambda: not self._waiting_callers and self._has_capacity())
+            return
+        self._waiting_callers += 1
+        self._lock.wait_for(self._has_capacity)
+        self._waiting_callers -= 1
+        self._lock.notify_all()
 
     def _has_capacity(self) -> bool:
         """Return True if an invocation can proceed without waiting for an environment."""
