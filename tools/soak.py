@@ -18,6 +18,7 @@ import time
 from pathlib import Path
 from string import Template
 
+from tests.cluster.harness.plans import FULL_CYCLE
 from tools.interpreters import find_interpreter
 from tools.source_tree import ROOT
 
@@ -38,7 +39,9 @@ FIXED_PARTS = {
 RANDOM_PARTS = {
     "sim": [f"{RUN} tests.simulation --seeds 500 --first $SEED"],
     "generated": [f"{RUN} tests.e2e.generated_clusters --seeds 200 --first $SEED"],
-    "faults": [f"CLUSTER_FIRST_SEED=$SEED CLUSTER_SEEDS=42 {PYTEST} tests/cluster/test_random.py"],
+    "faults": [
+        f"CLUSTER_FIRST_SEED=$SEED CLUSTER_SEEDS={FULL_CYCLE} {PYTEST} tests/cluster/test_random.py"
+    ],
     "hostile": [
         f"{RUN} tests.support.agent.hostile --inputs 20000 --seed $SEED --python $AGENT_PYTHON",
         f"{PYTEST} --hypothesis-profile=soak --hypothesis-seed=$SEED tests/unit",
