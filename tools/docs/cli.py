@@ -95,7 +95,7 @@ def _describe_agent_commands() -> Iterator[str]:
         options = [action for action in parser._actions if action.dest not in {"help", "config"}]
         yield f"### eip-agent {name}"
         # The page has a table of exit codes.
-        yield parser.description.partition("\n\nThe exit status is")[0]
+        yield parser.description.partition("The exit status is")[0].rstrip()
         yield "\n".join(map(_format_argparse_option, options))
 
 
