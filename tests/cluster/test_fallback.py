@@ -123,13 +123,13 @@ def test_node_takes_over_after_its_agent_restarted_during_outage(cluster: Cluste
     expect_adoption(cluster, str(cluster.world.holder()))
 
 
-@scenario("defaults", downtime_seconds=35, **ONE_MOVE_WITHOUT_DOWN)
+@scenario("defaults", "three-web", downtime_seconds=35, **ONE_MOVE_WITHOUT_DOWN)
 def test_suspended_node_leaves_ip_alone_when_it_resumes_during_outage(cluster: Cluster) -> None:
     """The node resumes with a view of Pacemaker in which only the node itself runs the service."""
     cluster.fail_aws_service("dynamodb")
     cluster.observe(12)  # A report is now unconfirmed.
     cluster.machines.freeze(cluster.active)
-    cluster.wait_until_served(cluster.standby)
+    cluster.wait_until_served(*(node for node in cluster.nodes if node != cluster.active))
     cluster.observe(5)
     with cluster.expect_no_gap():
         cluster.machines.thaw(cluster.active)
