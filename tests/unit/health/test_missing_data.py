@@ -77,6 +77,24 @@ def test_running_replica_is_not_shown_as_stopped(changes: dict[str, Any], expect
     assert assess(n1(service=None), standby).describe_service_on(standby) == expected
 
 
+def delay_report(node: Node, delay_ms: int) -> Node:
+    assert node.report
+    return replace(node, report=replace(node.report, delay_ms=delay_ms))
+
+
+@pytest.mark.parametrize(
+    ("active_delay_ms", "standby_delay_ms", "serving"),
+    [(10_000, 10_000, "yes"), (25_000, 0, "yes"), (25_000, 24_000, "unknown")],
+)
+def test_late_report_does_not_prove_that_the_service_still_runs(
+    active_delay_ms: int, standby_delay_ms: int, serving: str
+) -> None:
+    active = delay_report(n1(ago_ms=1_000), active_delay_ms)
+    standby = delay_report(n2(ago_ms=1_000, active_on=("n1",)), standby_delay_ms)
+    cluster = assess(active, standby)
+    assert (cluster.addresses[0].serving, cluster.outage) == (serving, None)
+
+
 def test_fallback_is_not_called_ready_during_an_outage() -> None:
     healthy = assess(n1(has_fallback=True), n2(has_fallback=True)).fallback
     down = assess(n1(state="failed", has_fallback=True, **FAILED), n2(has_fallback=True)).fallback

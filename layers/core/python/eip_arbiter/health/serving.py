@@ -20,6 +20,8 @@ from eip_contract.service import INTERRUPTED_STATES, ServiceState
 from eip_contract.state import LastReport, Node
 
 from eip_arbiter.decision.context import DecisionContext
+from eip_arbiter.decision.liveness import FIRST_REPORT_WAIT_MS
+from eip_arbiter.decision.policy import FRESH_FACTOR, FRESH_SLACK_MS
 from eip_arbiter.health.readiness import (
     get_reported_resource,
     list_reachable_reports,
@@ -96,6 +98,8 @@ def observe_service(context: DecisionContext, node: Node) -> ServiceObservation:
         )
         if own.state == ServiceState.UNKNOWN:
             unknown_since_ms -= reported.for_ms
+        elif _has_expired(own, report, context.now_ms):
+            own = ServiceObservation()
         elif not (predates_move and reported.state in NOT_RUNNING_STATES):
             return own
     # A peer's older report might predate the event that made the node's own state unknown.
@@ -106,8 +110,23 @@ def observe_service(context: DecisionContext, node: Node) -> ServiceObservation:
         if node.name in peer.members and node.name not in peer.suspects
     ]
     peers.sort(key=lambda peer: peer.sent_at_ms, reverse=True)
-    views = (_read_service_report(peer, node.name, name) for peer in peers)
-    return next((view for view in views if view.state != ServiceState.UNKNOWN), own)
+    for peer in peers:
+        view = _read_service_report(peer, node.name, name)
+        if view.state != ServiceState.UNKNOWN:
+            return own if _has_expired(view, peer, context.now_ms) else view
+    return own
+
+
+def _has_expired(observed: ServiceObservation, report: LastReport, now_ms: int) -> bool:
+    """Return True if a report shows a running service, but was sent too long ago to prove that.
+
+    A report stays fresh from its arrival, so that a delay causes no failover. Here, its time in
+    transit counts too, or the status could stay ok for almost a minute of an outage. A report with
+    a short interval remains valid for about as long as a report in the steady state.
+    """
+    fresh_ms = FRESH_FACTOR * report.next_report_within_ms + FRESH_SLACK_MS
+    max_age_ms = max(fresh_ms, FRESH_FACTOR * FIRST_REPORT_WAIT_MS)
+    return observed.state == ServiceState.RUNNING and now_ms - report.sent_at_ms > max_age_ms
 
 
 def _read_own_report(report: LastReport, reported: ResourceReport, name: str) -> ServiceObservation:
