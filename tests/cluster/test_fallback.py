@@ -125,7 +125,7 @@ def test_node_takes_over_after_its_agent_restarted_during_outage(cluster: Cluste
 
 @scenario("defaults", "three-web", downtime_seconds=35, **ONE_MOVE_WITHOUT_DOWN)
 def test_suspended_node_leaves_ip_alone_when_it_resumes_during_outage(cluster: Cluster) -> None:
-    """The node resumes with a view of Pacemaker in which only the node itself runs the service."""
+    """When the node resumes, its Pacemaker does not show yet that a peer has taken over."""
     cluster.fail_aws_service("dynamodb")
     cluster.observe(12)  # A report is now unconfirmed.
     cluster.machines.freeze(cluster.active)

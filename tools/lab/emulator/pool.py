@@ -73,7 +73,7 @@ class Function:
                 environment.kill()
 
     def _wait_for_capacity(self, *, is_async: bool) -> None:
-        """Wait for an environment, and let synchronous callers go first. Call this with the lock.
+        """Wait for an environment, and let synchronous callers go first. `_lock` must be held.
 
         With its default quota of 1,000 environments, Lambda does not make a caller wait behind the
         few hundred events that an outage leaves in the queue. Only this machine's limits would.
