@@ -10,6 +10,7 @@ from __future__ import annotations
 import pytest
 
 from tests.cluster.harness.cluster import Cluster
+from tests.cluster.harness.observer import NO_RECOVERY_SECONDS
 from tests.cluster.harness.scenario import ONE_MOVE, scenario
 from tests.cluster.harness.services.web import SlowService
 
@@ -52,6 +53,10 @@ def test_client_notices_nothing_of_partition_and_merge(cluster: Cluster) -> None
 @scenario("quorum-device", has_control=True, active_node="n2", downtime_seconds=30, **ONE_MOVE)
 def test_service_follows_the_vote_of_a_quorum_device(cluster: Cluster) -> None:
     """The device votes for the lowest node ID, so the healthy active node must stop the service."""
+    if cluster.is_control:
+        # The stop of `awseip` fails if the other node takes the IP meanwhile. Without fencing,
+        # Pacemaker then blocks the service, which is a result to record and not a timeout.
+        cluster.max_downtime_seconds = NO_RECOVERY_SECONDS
     partition_until_cluster_reacts(cluster)
     cluster.wait_until_served(cluster.standby)
     merge(cluster)

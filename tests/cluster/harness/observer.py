@@ -22,8 +22,8 @@ from tools.lab.cluster.protocol import ClusterError
 
 # This includes a monitor of a restarted resource, and a run of the reconciler.
 _FINAL_STATUS_SECONDS = 170.0
-# The tuned control ignores its failed monitors, so it can stay down forever. These are 3 monitors.
-_MAX_TUNED_DOWNTIME_SECONDS = 60.0
+NO_RECOVERY_SECONDS = 60.0
+"""Ends a control that could stay down forever. This is three monitor intervals of `awseip`."""
 
 
 @dataclass(frozen=True)
@@ -51,7 +51,7 @@ def run_case(cluster: Cluster, case: Case, run_scenario: Callable[[], object]) -
     cluster.started_at = time.monotonic()
     cluster.max_downtime_seconds = inf if case.is_control else case.limits.downtime_seconds
     if case.is_tuned:
-        cluster.max_downtime_seconds = _MAX_TUNED_DOWNTIME_SECONDS
+        cluster.max_downtime_seconds = NO_RECOVERY_SECONDS
     violations, has_finished = list[Violation](), True
     with recorder.run():
         try:
