@@ -23,11 +23,21 @@ from tools.docs import ROOT
 from tools.docs.markdown import Row, fill_template, format_names, format_table
 
 PAGE = ROOT / "docs/reference/cli.md"
-# The page describes these options once, because many commands have them.
+# The page describes these options once, because several commands have them.
+_SHARED_NAMES = {
+    "--dry-run",
+    "--force",
+    "--reason",
+    "--resource",
+    "--timeout",
+    "--to",
+    "--wait",
+    "--yes",
+}
 _SHARED_OPTIONS = [
     option
     for option in cli.commands["switchover"].params
-    if option.opts[-1] in {"--to", "--resource", "--dry-run", "--yes", "--reason"}
+    if option.opts[-1] in _SHARED_NAMES
 ]
 
 
