@@ -87,12 +87,14 @@ Both solutions get the same service, resource defaults and fencing. `awseip` run
 `api_delay=0`, which is its fastest setting; by default, it sleeps for 3 s after each change. It
 keeps its monitor interval of 20 s and Pacemaker's default for `multiple-active`. It runs the AWS
 CLI twice for a start and three times for a stop, so its times depend on the speed of the CPU.
+**A slow machine therefore favors EIP Arbiter.** For version 0.5.0, on a faster machine than for
+0.6.0, nginx with `awseip` was down for 7.0 s in a switchover and for 9.9 s after a power loss.
 
 The **tuned `awseip`** also has `on-fail=ignore` on its monitor, so a failed monitor cannot stop the
 service. It keeps the default `api_delay`, without which it never recovered from a merge in a trial
 run. It runs only the events in which a monitor fails. The last column compares EIP Arbiter with the
 better of the two configurations. **No recovery** means that the service did not return by itself.
-A run of the tuned `awseip` ends after 60 s of downtime, which is three monitor intervals.
+Such a run of `awseip` ends after 60 s of downtime, which is three monitor intervals.
 
 |Event|Steps|
 |---|---|
@@ -101,10 +103,14 @@ nodes' credentials, and every EC2 call fails. The start of `awseip` fails on bot
 operator runs `crm_resource --cleanup` 10 s after AWS works again. Otherwise, its downtime would \
 not end.|
 |Someone moves the IP by hand|An operator associates the Elastic IP with the standby node, which \
-does not run the service.|
+does not run the service. The move comes soon after the service has started, so `awseip` waits for \
+most of its monitor interval. At a random time, it would wait for half of that interval on average.|
 |Partition, and a quorum device picks the standby node|The cluster has a quorum device with the \
 algorithm `ffsplit`, and `no-quorum-policy=stop`. The device votes for the lowest node ID, which \
-is that of the standby node. The nodes merge after the failover.|
+is that of the standby node. The nodes merge after the failover. Without fencing, `awseip` stops \
+on one node while it starts on the other. If the start replaces the association during the stop, \
+the stop fails with `InvalidAssociationID.NotFound`, and Pacemaker blocks the service after the \
+merge. This race depends on timing, and a quorum device with fencing was not measured.|
 |Switchover|An operator requests a switchover. With `awseip`, that is `crm_resource --ban` for \
 the active node.|
 |Power loss|The active node loses power. After the failover, it boots and rejoins, and the \
