@@ -35,9 +35,7 @@ _SHARED_NAMES = {
     "--yes",
 }
 _SHARED_OPTIONS = [
-    option
-    for option in cli.commands["switchover"].params
-    if option.opts[-1] in _SHARED_NAMES
+    option for option in cli.commands["switchover"].params if option.opts[-1] in _SHARED_NAMES
 ]
 
 
