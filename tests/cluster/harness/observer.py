@@ -23,7 +23,8 @@ from tools.lab.cluster.protocol import ClusterError
 # This includes a monitor of a restarted resource, and a run of the reconciler.
 _FINAL_STATUS_SECONDS = 170.0
 NO_RECOVERY_SECONDS = 60.0
-"""Ends a control that could stay down forever. This is three monitor intervals of `awseip`."""
+"""The downtime after which a run with `awseip` ends and is recorded as "No recovery". This equals
+three monitor intervals, and applies only to cases in which the service can stay down forever."""
 
 
 @dataclass(frozen=True)
