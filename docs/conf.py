@@ -34,7 +34,7 @@ NAVIGATION = {
     "Contribute": [
         "CONTRIBUTING",
         "docs/internals/architecture",
-        "docs/internals/rules",
+        "docs/internals/reasons",
         "docs/internals/switchover",
         "docs/internals/aws-assumptions",
         "docs/internals/testing",

@@ -30,7 +30,7 @@ from eip_contract.state import ClusterState, Membership
 from tests import ROOT
 from tests.support import builders
 from tests.support.cluster_driver import Cluster
-from tests.support.invocations import rules
+from tests.support.invocations import list_reasons
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import LocalReconciler
 from tests.unit.agent import harness
@@ -70,7 +70,7 @@ def test_planned_failover_costs_one_read_four_writes_one_ec2_call_and_one_event(
     since = aws.journal.now()
     cluster.send(cluster.report("n1", for_ms=0, public_ips=(cluster.public_ip,)))
     granted = cluster.send(cluster.claims("n2", lost=()))
-    assert rules(granted) == ["resource-stopped", "resource-stopped"]
+    assert list_reasons(granted) == ["resource-stopped", "resource-stopped"]
     cluster.send(cluster.runs("n2"))
     assert cluster.world.holder() == "n2"
     reports = 3

@@ -87,7 +87,7 @@ def summarize(results: list[Result]) -> Iterator[str]:
     yield f"{len(results)} runs, {faults.total()} faults, {hours:.1f} simulated hours"
     yield f"faults by kind: {_format_counts(faults)}"
     grants = sum((each.grants for result in results for each in result.outcomes), Counter[str]())
-    yield f"grants by rule: {_format_counts(grants)}"
+    yield f"grants by reason: {_format_counts(grants)}"
     evaluated = {check.name.lower(): sum(check in r.evaluated for r in results) for check in Check}
     yield f"runs in which each check could have failed: {_format_counts(evaluated)}"
     failed = sum(bool(result.violations) for result in results)

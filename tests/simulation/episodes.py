@@ -41,7 +41,7 @@ class Outcome:
         downtime_seconds: The time in which clients were down.
         delay_seconds: The part of that time in which a node ran the service, but lacked an IP.
         moves: The most times that one IP went to another node, by a grant or by the fallback.
-        grants: The number of grants by rule.
+        grants: The number of grants by reason.
         serving_at_end: The name of the node that served when the last fault ended, or "".
         first_served_at: When each node first served, in seconds since the start of the episode.
         alerted_after_seconds: How long clients had been down when DOWN was first opened.

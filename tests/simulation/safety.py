@@ -64,7 +64,7 @@ class SafetyObserver:
     Attributes:
         fallback: The checks of the fallback.
         sent: Each report that a node has sent, with the time of its first transmission.
-        grants: The number of grants by rule, for the summary.
+        grants: The number of grants by reason, for the summary.
         moves: How often each resource's IP went to another node, by a grant or by the fallback.
         stored_requests: The IDs of the failover requests that the table has contained.
         open_outages: The keys of the DOWN alerts that are open.

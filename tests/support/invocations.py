@@ -62,7 +62,7 @@ def _id(payload: Any) -> Any:
     return payload.get("id") if isinstance(payload, dict) else None
 
 
-def rules(invocation: Invocation) -> list[str]:
+def list_reasons(invocation: Invocation) -> list[str]:
     """Return the names of the reasons in an invocation's log lines, in order."""
     return [line.data["rule"] for line in invocation.logs if line.data and "rule" in line.data]
 

@@ -1,8 +1,8 @@
 """Regenerate the reference pages and the report's schema: `python -m tools.docs`."""
 
-from tools.docs import api, cli, configuration, report_schema, rules
+from tools.docs import api, cli, configuration, reasons, report_schema
 
-REFERENCES = (cli, configuration, api, rules, report_schema)
+REFERENCES = (cli, configuration, api, reasons, report_schema)
 
 
 def main() -> None:

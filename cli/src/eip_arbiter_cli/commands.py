@@ -125,7 +125,7 @@ def list_clusters(context: Context, /, watch: bool, **filters: Any) -> ExitCode:
 @options.cluster_argument
 @_watch_option
 @click.option(
-    "-v", "--verbose", is_flag=True, help="Also show instance IDs, versions, terms and rule names."
+    "-v", "--verbose", is_flag=True, help="Also show instance IDs, versions, terms and reasons."
 )
 @global_options_and_context
 def status(context: Context, cluster: str | None, watch: bool, verbose: bool) -> ExitCode:
@@ -173,7 +173,7 @@ def _print_query(context: Context, query: Query, *, watch: bool) -> ExitCode:
 @options.cluster_argument
 @click.option("--limit", type=click.IntRange(1), default=20, help="Entries to show.")
 @click.option("--all", "show_all", is_flag=True, help="Show all entries, regardless of --limit.")
-@click.option("-v", "--verbose", is_flag=True, help="Also show each entry's term and rule name.")
+@click.option("-v", "--verbose", is_flag=True, help="Also show each entry's term and reason.")
 @global_options_and_context
 def history(
     context: Context, cluster: str | None, limit: int, show_all: bool, verbose: bool

@@ -112,9 +112,9 @@ def render_history(response: responses.HistoryResponse, *, verbose: bool = False
     """Render a `history` response, which lists the newest entry first.
 
     `verbose` adds two columns. TERM increases each time the arbiter assigns the address to a node.
-    RULE is the name of the reason for the decision, such as `active-node-silent`.
+    REASON names the reason for the decision, such as `active-node-silent`.
     """
-    table = _create_table("TIME", "RESOURCE", *(("TERM", "RULE") if verbose else ()), "MESSAGE")
+    table = _create_table("TIME", "RESOURCE", *(("TERM", "REASON") if verbose else ()), "MESSAGE")
     for entry in response["entries"]:
         # The resource "*" marks an entry about the whole cluster.
         resource = entry["resource"].replace("*", "-")
@@ -216,10 +216,10 @@ def _format_node_row(node: responses.NodeStatus) -> list[str]:
 
 
 def _describe_address(address: responses.AddressStatus, *, verbose: bool) -> str:
-    """Return the node that an address is assigned to. `verbose` adds the term and the rule."""
+    """Return the node that an address is assigned to. `verbose` adds the term and the reason."""
     verb = "is being moved to" if address["phase"] == "moving" else "is assigned to"
     text = f"{format_address(address)} {verb} {address['active_node'] or 'no node'}"
-    grant = f"term {address['term']}, rule {address['granted_by'] or 'none'}"
+    grant = f"term {address['term']}, reason {address['granted_by'] or 'none'}"
     return f"{text} ({grant}). Failover: {address['failover']}." if verbose else f"{text}."
 
 

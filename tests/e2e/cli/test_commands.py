@@ -119,7 +119,7 @@ class TestQueries:
             ["active", web.public_ip, "running: nginx, eip"],
             ["standby", "-", "stopped"],
         ]
-        assert "term 1, rule no-active-node" in run("status", web.id, "--verbose").out
+        assert "term 1, reason no-active-node" in run("status", web.id, "--verbose").out
 
     @pytest.mark.parametrize("names", [("eip",), ("eip", "nginx")])
     def test_doctor_accepts_any_service_and_names_the_next_check(

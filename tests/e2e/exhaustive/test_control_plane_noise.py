@@ -26,7 +26,7 @@ from tests.support.builders import N2, NOW, POLICY, address, snapshot
 from tests.support.noise import VARIANTS, Noise, rebuild, strip_text
 from tests.unit.health import test_problems as problem_examples
 from tests.unit.health.test_problems import CHECKER, LOST_N1, n1, n2
-from tests.unit.rules.scenarios import load_scenarios
+from tests.unit.reasons.scenarios import load_scenarios
 
 pytestmark = pytest.mark.nightly
 

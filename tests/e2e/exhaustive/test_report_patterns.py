@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.unit.rules.patterns import assert_safe_and_live, generate_pairs
+from tests.unit.reasons.patterns import assert_safe_and_live, generate_pairs
 
 pytestmark = pytest.mark.nightly
 

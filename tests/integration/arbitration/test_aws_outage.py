@@ -10,7 +10,7 @@ from eip_arbiter.ports import Ec2Error
 from eip_contract.report import ReportRejected
 
 from tests.support.cluster_driver import Cluster
-from tests.support.invocations import assert_refused, rules
+from tests.support.invocations import assert_refused, list_reasons
 from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.faults import Mode
@@ -31,7 +31,7 @@ def test_report_fails_and_changes_nothing_if_the_table_is_unavailable(
     assert {call.service for call in cluster.calls(since)} == {"dynamodb"}
 
     aws.faults.clear()
-    assert rules(cluster.send(cluster.claims("n2", lost=()))) == [
+    assert list_reasons(cluster.send(cluster.claims("n2", lost=()))) == [
         "resource-stopped",
         "resource-stopped",
     ]

@@ -14,7 +14,7 @@ from eip_contract.report import ResourceReport, ResourceState
 from eip_contract.state import ClusterState
 
 from tests.support.cluster_driver import Cluster
-from tests.support.invocations import lines, messages, metrics, rules
+from tests.support.invocations import lines, list_reasons, messages, metrics
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.moves import ASSOCIATE, after_the_deadline, changes_of_place, moved_once_to
 from tools.lab.emulator.cloud import AwsEmulator
@@ -143,7 +143,7 @@ def test_denied_move_is_logged_counted_and_retried_later(
     cluster.send(cluster.report("n1"))
     granted = cluster.send(cluster.claims("n2", lost=()))
     assert granted.error is None
-    assert rules(granted)[:2] == ["resource-stopped", "move-delayed"]
+    assert list_reasons(granted)[:2] == ["resource-stopped", "move-delayed"]
     (entry,) = lines(granted, "ERROR")
     assert entry["message"] == "Move failed; will retry"
     assert entry["error"].startswith("UnauthorizedOperation")

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from tests.support.cluster_driver import Cluster
-from tests.support.invocations import rules
+from tests.support.invocations import list_reasons
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import LocalReconciler
 from tools.lab.emulator.cloud import AwsEmulator
@@ -38,7 +38,7 @@ def test_claimant_gets_the_address_immediately_when_the_holder_instance_stops(
 ) -> None:
     cluster.settle_on_n1()
     waiting = cluster.send(cluster.keeps_claiming("n2"))
-    assert rules(waiting) == ["waiting"]
+    assert list_reasons(waiting) == ["waiting"]
     since = aws.journal.now()
     invocations = change_instance_state(cluster, "n1", *states)
     assert [invocation.error for invocation in invocations] == [None, None]
@@ -100,7 +100,10 @@ def test_claim_after_a_state_event_is_granted_immediately(
     since = aws.journal.now()
     change_instance_state(cluster, "n1", "stopping", "stopped")
     assert cluster.moves(since) == [], "The address must not move without a claim"
-    assert rules(cluster.send(cluster.claims("n2"))) == ["instance-stopped", "instance-stopped"]
+    assert list_reasons(cluster.send(cluster.claims("n2"))) == [
+        "instance-stopped",
+        "instance-stopped",
+    ]
     assert cluster.world.holder() == "n2"
 
 

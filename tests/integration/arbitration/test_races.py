@@ -18,7 +18,7 @@ from eip_contract.state import ClusterState
 
 from tests.support.cluster_driver import Cluster
 from tests.support.fake_telemetry import FakeTelemetry
-from tests.support.invocations import rules
+from tests.support.invocations import list_reasons
 from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.faults import Fault
@@ -138,7 +138,7 @@ def test_concurrent_lambda_invocations_with_claims_make_one_move(
     events = [cluster.put(cluster.claims("n2", lost=())) for _ in range(4)]
     invocations = [cluster.invocations.of_event(event)[0] for event in events]
     assert [invocation.error for invocation in invocations] == [None] * 4
-    assert [rules(item).count("resource-stopped") for item in invocations].count(2) == 1
+    assert [list_reasons(item).count("resource-stopped") for item in invocations].count(2) == 1
     assert [call.operation for call in cluster.calls(since)].count("AssociateAddress") == 1
     assert cluster.granted_terms() == [1, 2]
     assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")

@@ -1,4 +1,4 @@
-"""An overlay IP is a route in each of several tables. The same rules move it as an Elastic IP."""
+"""An overlay IP is a route in each of several tables. It moves like an Elastic IP."""
 
 from __future__ import annotations
 

@@ -229,7 +229,7 @@ def _format_list_entry(cluster: ClusterHealth) -> ListEntry:
 def _format_address(cluster: ClusterHealth, health: AddressHealth) -> AddressStatus:
     """Return the status of one floating IP as response fields."""
     context, address = health.context, health.context.address
-    decision = decide(context.state, address.resource, context.policy, context.now_ms)
+    step = decide(context.state, address.resource, context.policy, context.now_ms)
     since_ms = address.decision.changed_at_ms or None
     state_if_up = "ok" if health.failover == health.serving == "yes" else "at_risk"
     ip = address.floating_ip
@@ -251,7 +251,7 @@ def _format_address(cluster: ClusterHealth, health: AddressHealth) -> AddressSta
         "granted_by": address.decision.rule,
         "request": _format_request(context),
         "split_brain": address.decision.split_brain_claimant is not None,
-        "now": {"rule": decision.rule.value, "message": decision.message},
+        "now": {"rule": step.rule.value, "message": step.message},
     }
 
 

@@ -36,7 +36,7 @@ class Rank(NamedTuple):
     Attributes:
         evidence: The node runs the resource. The holder's claim stands until the holder reports a
             stop, EC2 reports its shutdown, or it stays silent during a challenge.
-        is_unfenced: No other node has fenced the node. A fenced node can stay powered on.
+        is_unfenced: No other ranked node has fenced the node. A fenced node can stay powered on.
         is_requested: The node is the target of an operator's failover request.
         is_trusted: The node is not a joining instance, whose reports any instance could send.
         is_serving: The node runs the whole service, or still has time to restart it.

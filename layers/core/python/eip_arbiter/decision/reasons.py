@@ -1,7 +1,7 @@
 """The names of the reasons for decisions.
 
 The history, the events, the logs and the status show a name in the field `rule`. Users' programs
-match these names, so they must not change. docs/internals/rules.md has an example of each.
+match these names, so they must not change. docs/internals/reasons.md has an example of each.
 """
 
 from enum import StrEnum

@@ -30,7 +30,7 @@ from eip_contract.service import ServiceInstance, ServiceReport, ServiceState
 from eip_contract.state import InstanceStateEvent, LastReport, Node
 
 from tests.support.builders import NOW, instance_id
-from tests.unit.rules.yaml_reader import ScenarioError, Section, parse_duration_ms
+from tests.unit.reasons.yaml_reader import ScenarioError, Section, parse_duration_ms
 
 INSTANCE_STATES = ("pending", "running", "stopping", "stopped", "shutting-down", "terminated")
 

@@ -1,7 +1,7 @@
 """Writes the arbiter's current messages into the scenarios, for review in the diff.
 
 A scenario is updated only if the rest of its outcome is still as expected: a message may be
-reworded, but a decision must not change. Run `python -m tests.unit.rules.update_messages`.
+reworded, but a decision must not change. Run `python -m tests.unit.reasons.update_messages`.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import json
 import sys
 from dataclasses import replace
 
-from tests.unit.rules.scenarios import SCENARIO_FOLDER, load_scenarios, run_scenario
+from tests.unit.reasons.scenarios import SCENARIO_FOLDER, load_scenarios, run_scenario
 
 
 def main() -> int:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 
-from tests.unit.rules.patterns import assert_safe_and_live, generate_pairs
+from tests.unit.reasons.patterns import assert_safe_and_live, generate_pairs
 
 
 def test_sampled_patterns_replace_a_failed_holder_and_keep_a_healthy_one() -> None:

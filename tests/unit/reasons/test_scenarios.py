@@ -15,14 +15,14 @@ from eip_contract.history import NO_FACTS
 from eip_contract.state import LastReport
 
 from tests.support.builders import N2, NOW
-from tests.unit.rules.scenarios import (
+from tests.unit.reasons.scenarios import (
     SCENARIO_FOLDER,
     Scenario,
     load_scenarios,
     parse_scenario,
     run_scenario,
 )
-from tests.unit.rules.yaml_reader import ScenarioError
+from tests.unit.reasons.yaml_reader import ScenarioError
 
 
 @pytest.mark.parametrize("scenario", load_scenarios().values(), ids=lambda scenario: scenario.name)
@@ -54,9 +54,9 @@ def test_silent_holder_is_never_replaced_before_the_challenge_has_lasted_three_s
         for instance, node in nodes.items():
             if node.challenge_since_ms:
                 nodes[instance] = replace(node, challenge_since_ms=NOW - 2_999)
-        decision = replace(scenario, state=replace(scenario.state, nodes=nodes)).decide()
+        step = replace(scenario, state=replace(scenario.state, nodes=nodes)).decide()
         # The arbiter keeps waiting for the holder, or retries an unfinished move to it.
-        assert decision.rule in (Reason.WAITING, Reason.MOVE_DELAYED), scenario.name
+        assert step.rule in (Reason.WAITING, Reason.MOVE_DELAYED), scenario.name
 
 
 def test_ended_request_is_removed_or_replaced_by_its_failback() -> None:
@@ -72,9 +72,9 @@ def test_ended_request_is_removed_or_replaced_by_its_failback() -> None:
 def test_claimant_is_stored_for_the_duration_of_a_split_brain(
     name: str, claimant: str | None
 ) -> None:
-    decision = load_scenarios()[name].decide()
-    assert decision.address.decision.split_brain_claimant == claimant
-    assert decision.facts != NO_FACTS, "the history must get an entry"
+    step = load_scenarios()[name].decide()
+    assert step.address.decision.split_brain_claimant == claimant
+    assert step.facts != NO_FACTS, "the history must get an entry"
 
 
 def test_every_rank_field_decides_a_scenario(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -24,8 +24,8 @@ from eip_arbiter.decision.steps import Call, Step, record_location
 from eip_contract.state import ClusterState, Membership
 
 from tests.support.builders import NOW, POLICY
-from tests.unit.rules.state_parser import parse_address, parse_node, take_choice
-from tests.unit.rules.yaml_reader import ScenarioError, Section
+from tests.unit.reasons.state_parser import parse_address, parse_node, take_choice
+from tests.unit.reasons.yaml_reader import ScenarioError, Section
 
 SCENARIO_FOLDER = Path(__file__).parent
 
