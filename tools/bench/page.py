@@ -66,6 +66,7 @@ _DOWNTIME_TEMPLATE = """\
 ## Downtime as a client sees it
 
 These benchmarks repeat the [test scenarios](testing.md) in `tests/cluster` with an Elastic IP.
+The nodes reach AWS without that IP, and EIP Arbiter has its fallback turned on.
 Each run gets a new cluster, and only one cluster runs at a time. Every EC2 call that associates or
 disassociates an IP takes {ec2_seconds:g} s. A run fails if its test fails, which includes a run in
 which EIP Arbiter unexpectedly exceeds the scenario's limits.
@@ -89,12 +90,21 @@ keeps its monitor interval of 20 s and Pacemaker's default for `multiple-active`
 CLI twice for a start and three times for a stop, so its times depend on the speed of the CPU.
 **A slow machine therefore favors EIP Arbiter.** For version 0.5.0, on a faster machine than for
 0.6.0, nginx with `awseip` was down for 7.0 s in a switchover and for 9.9 s after a power loss.
+EIP Arbiter's PostgreSQL switchover took 2.6 s there, and 4.95 s in the run for 0.6.0. We found no
+cause: both versions took about 3.1 s when we alternated them on one machine, and so did a repeat
+of the benchmark, in which `awseip` took 8.1 s. Compare the solutions only within a row, because
+the rows come from machines of different speeds.
 
 The **tuned `awseip`** also has `on-fail=ignore` on its monitor, so a failed monitor cannot stop the
 service. It keeps the default `api_delay`, without which it never recovered from a merge in a trial
-run. It runs only the events in which a monitor fails. The last column compares EIP Arbiter with the
-better of the two configurations. **No recovery** means that the service did not return by itself.
-Such a run of `awseip` ends after 60 s of downtime, which is three monitor intervals.
+run. It does not have `multiple-active=stop_unexpected`, which `eip-agent setup` sets. With that
+setting, two of four trial runs of the partition had only 3.4 s of downtime. In the other two, the
+merge stopped the instance that had the IP, and the service never recovered.
+
+The tuned `awseip` runs only the nginx events in which a monitor fails. The last column compares
+EIP Arbiter with the better of the two configurations. **No recovery** means that the service did
+not return by itself. Such a run of `awseip` ends after 60 s of downtime, which is three monitor
+intervals.
 
 |Event|Steps|
 |---|---|
