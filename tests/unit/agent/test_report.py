@@ -129,6 +129,21 @@ def test_ip_that_another_resource_agent_moves_is_reported() -> None:
     assert node.run(1).report.externally_managed == ("eip",)
 
 
+def test_duration_of_a_started_resource_includes_its_start() -> None:
+    """Otherwise, the holder's time to respond would begin again when the start has finished."""
+    node = Node().run(1)
+    node.place(n1="starting")
+    node.run(0).run(2)
+    node.place(n1="started")
+    assert node.run(0).resource.state == "started"
+    assert node.resource.for_ms >= 2_000
+    node.place(n1="stopped")
+    node.run(1)
+    node.place(n1="started")
+    assert node.run(0).resource.state == "started"
+    assert node.resource.for_ms < 1_000
+
+
 def test_interruption_keeps_counting_while_pacemaker_acts() -> None:
     node = Node().run(1)
     node.place()

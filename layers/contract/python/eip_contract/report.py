@@ -198,8 +198,9 @@ class ResourceReport:
         state: The resource's state. A group is started if any of its members is, and a promotable
             clone only if it is promoted.
         for_ms: How long the resource has been in this state, by the node's monotonic clock. The
-            report has a duration instead of a timestamp, so that the clocks of two machines are
-            never compared. The value can only delay a decision.
+            time of a started resource includes its start. The report has a duration instead of a
+            timestamp, so that the clocks of two machines are never compared. The value can only
+            delay a decision.
         group: A name that all followed resources of the same service share, because their IPs move
             together. The value is "" if the service has only this IP.
         service: Where the service is running now. None if the agent cannot observe that.
