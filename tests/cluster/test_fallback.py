@@ -54,6 +54,24 @@ def test_service_fails_over_while_arbiter_is_down(cluster: Cluster, aws_service:
     expect_adoption(cluster, cluster.standby)
 
 
+@scenario("defaults", downtime_seconds=30, **ONE_MOVE)
+def test_late_claim_does_not_return_ip_to_dead_node(cluster: Cluster) -> None:
+    """The reconciler runs after the fallback's move, but before the reports about the failure."""
+    cluster.aws.faults.set("throttle", service="lambda", operation="InvokeFunctionUrl")
+    delay = cluster.aws.events.tamper(
+        delay_seconds=(15, 15), match=lambda event: event["detail-type"] == "Node Report"
+    )
+    cluster.observe(55)  # The agents report every 10 s again.
+    cluster.power_off(cluster.active)
+    cluster.wait_until_served(cluster.standby)
+    with cluster.expect_no_gap():
+        cluster.observe(3)  # DescribeAddresses lags behind.
+        cluster.run_reconciler()
+        cluster.observe(25)
+    assert delay.hits
+    delay.clear()
+
+
 @scenario("web", downtime_seconds=28, **ONE_MOVE)
 def test_service_fails_over_while_dynamodb_responses_are_lost(cluster: Cluster) -> None:
     """Each report is stored, so the arbiter appears to work, but it makes no decision."""

@@ -95,6 +95,15 @@ def test_late_report_does_not_prove_that_the_service_still_runs(
     assert (cluster.addresses[0].serving, cluster.outage) == (serving, None)
 
 
+@pytest.mark.parametrize(("delay_ms", "serving"), [(0, "no"), (15_000, "unknown")])
+def test_ip_on_standby_node_confirms_no_outage_if_reports_are_late(
+    delay_ms: int, serving: str
+) -> None:
+    active, standby = delay_report(n1(has_fallback=True), delay_ms), n2(has_fallback=True)
+    at, ec2 = {"location": standby.location}, {"wrong_location": "on n2"}
+    assert assess(active, standby, at=at, ec2=ec2).addresses[0].serving == serving
+
+
 def test_fallback_is_not_called_ready_during_an_outage() -> None:
     healthy = assess(n1(has_fallback=True), n2(has_fallback=True)).fallback
     down = assess(n1(state="failed", has_fallback=True, **FAILED), n2(has_fallback=True)).fallback

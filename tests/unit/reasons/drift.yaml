@@ -101,6 +101,34 @@
   expect: {rule: drift, kind: grant, to: n1, call: move}
   message: "n1 gets 203.0.113.10 (eip): it had been moved away from n1"
 
+- name: late-claim-may-hide-a-failover
+  description: n1 may have died since it sent its claim, and n2 may have used its fallback.
+  extends: ip-was-moved-to-a-standby-node
+  changes: {nodes.n1.late: 5.001 s, nodes.n1.has_fallback: true, nodes.n2.has_fallback: true}
+  expect: {rule: waiting, kind: keep}
+  message: "203.0.113.10 (eip) stays on n2 until that node has had time to report"
+
+- name: timely-claim-hides-no-failover
+  description: One millisecond less, and n1 would not use its fallback to take the IP back.
+  extends: late-claim-may-hide-a-failover
+  changes: {nodes.n1.late: 5 s}
+  expect: {rule: drift, kind: grant, to: n1, call: move}
+  message: "n1 gets 203.0.113.10 (eip): it had been moved away from n1"
+
+- name: late-claim-of-a-holder-without-the-fallback
+  description: n1 cannot take the IP back itself.
+  extends: late-claim-may-hide-a-failover
+  changes: {nodes.n1.has_fallback: false}
+  expect: {rule: drift, kind: grant, to: n1, call: move}
+  message: "n1 gets 203.0.113.10 (eip): it had been moved away from n1"
+
+- name: late-claim-while-the-standby-node-has-no-fallback
+  description: n2 cannot have taken the IP itself.
+  extends: late-claim-may-hide-a-failover
+  changes: {nodes.n2.has_fallback: false}
+  expect: {rule: drift, kind: grant, to: n1, call: move}
+  message: "n1 gets 203.0.113.10 (eip): it had been moved away from n1"
+
 - name: ip-was-moved-in-maintenance-mode
   description: Pacemaker monitors nothing, so the operator may have moved the service to n2 too.
   extends: ip-was-moved-to-a-standby-node

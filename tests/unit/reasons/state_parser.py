@@ -105,6 +105,7 @@ def _parse_report(
         delay_ms=section.take_duration_ms("late", "0 s"),
         age_ms=section.take_duration_ms("view_age", "0 s"),
         fencing={node: FencingState(state) for node, state in fencing.items()},
+        has_fallback=section.take_bool("has_fallback", default=False),
         externally_managed=section.take_strings("moved_externally"),
         request=_parse_progress(section.take_section("progress"))
         if section.has("progress")

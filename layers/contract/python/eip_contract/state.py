@@ -19,6 +19,8 @@ MAX_INCARNATION_AHEAD_SECONDS = 300
 MAX_TOMBSTONES = 4
 """How many tombstones a cluster keeps. Delayed reports from more removed nodes than this are not
 expected at the same time."""
+_MAX_DELAY_MS = 5_000
+"""The longest delivery delay at which a report still proves that its node is alive."""
 
 
 @dataclass(frozen=True)
@@ -38,6 +40,14 @@ class LastReport(NodeView):
     def sent_at_ms(self) -> int:
         """Return the latest time at which the node can have sent the report."""
         return self.received_at_ms - self.delay_ms
+
+    @property
+    def is_late(self) -> bool:
+        """Return True if the report was delayed so long that it proves nothing about the present.
+
+        An agent regards such a report as unconfirmed, and therefore uses its fallback.
+        """
+        return self.delay_ms > _MAX_DELAY_MS
 
     @property
     def observed_at_ms(self) -> int:
