@@ -56,7 +56,10 @@ def test_service_fails_over_while_arbiter_is_down(cluster: Cluster, aws_service:
 
 @scenario("defaults", downtime_seconds=30, **ONE_MOVE)
 def test_late_claim_does_not_return_ip_to_dead_node(cluster: Cluster) -> None:
-    """The reconciler runs after the fallback's move, but before the reports about the failure."""
+    """Reports take 15 s to arrive, and the standby node takes the IP with its fallback.
+
+    The reconciler then finds the IP on that node while the dead node still appears to be alive.
+    """
     cluster.aws.faults.set("throttle", service="lambda", operation="InvokeFunctionUrl")
     delay = cluster.aws.events.tamper(
         delay_seconds=(15, 15), match=lambda event: event["detail-type"] == "Node Report"

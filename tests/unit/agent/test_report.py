@@ -130,7 +130,7 @@ def test_ip_that_another_resource_agent_moves_is_reported() -> None:
 
 
 def test_duration_of_a_started_resource_includes_its_start() -> None:
-    """Otherwise, the holder's time to respond would begin again when the start has finished."""
+    """The arbiter counts the active node's silence from this duration, so it must not reset."""
     node = Node().run(1)
     node.place(n1="starting")
     node.run(0).run(2)

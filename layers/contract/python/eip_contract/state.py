@@ -20,7 +20,7 @@ MAX_TOMBSTONES = 4
 """How many tombstones a cluster keeps. Delayed reports from more removed nodes than this are not
 expected at the same time."""
 _MAX_DELAY_MS = 5_000
-"""The longest delivery delay at which a report still proves that its node is alive."""
+"""A report that spends longer than this in transit does not prove that its node is still alive."""
 
 
 @dataclass(frozen=True)
@@ -43,9 +43,9 @@ class LastReport(NodeView):
 
     @property
     def is_late(self) -> bool:
-        """Return True if the report was delayed so long that it proves nothing about the present.
+        """Return True if the report spent too long in transit to prove that its node is alive.
 
-        An agent regards such a report as unconfirmed, and therefore uses its fallback.
+        If a node's own reports arrive this late, its agent treats the arbiter as unavailable.
         """
         return self.delay_ms > _MAX_DELAY_MS
 
