@@ -32,7 +32,7 @@ def test_agents_that_acls_deny_access_are_at_risk_with_that_cause() -> None:
     cluster = assess(n1(**DENIED), n2(**DENIED))
     assert (cluster.severity, "ACLs" in cluster.message) == ("warning", True)
     (health,) = cluster.addresses
-    assert health.unknown_reason.cause is Cause.PACEMAKER_DENIED
+    assert health.availability.reason.cause is Cause.PACEMAKER_DENIED
     assert cluster.describe_role(health.context.holder or n1()) == "unknown"
 
 
@@ -92,7 +92,7 @@ def test_late_report_does_not_prove_that_the_service_still_runs(
     active = delay_report(n1(ago_ms=1_000), active_delay_ms)
     standby = delay_report(n2(ago_ms=1_000, active_on=("n1",)), standby_delay_ms)
     cluster = assess(active, standby)
-    assert (cluster.addresses[0].serving, cluster.outage) == (serving, None)
+    assert (cluster.addresses[0].availability.verdict, cluster.outage) == (serving, None)
 
 
 @pytest.mark.parametrize(("delay_ms", "serving"), [(0, "no"), (15_000, "unknown")])
@@ -101,7 +101,7 @@ def test_ip_on_standby_node_confirms_no_outage_if_reports_are_late(
 ) -> None:
     active, standby = delay_report(n1(has_fallback=True), delay_ms), n2(has_fallback=True)
     at, ec2 = {"location": standby.location}, {"wrong_location": "on n2"}
-    assert assess(active, standby, at=at, ec2=ec2).addresses[0].serving == serving
+    assert assess(active, standby, at=at, ec2=ec2).addresses[0].availability.verdict == serving
 
 
 def test_fallback_is_not_called_ready_during_an_outage() -> None:

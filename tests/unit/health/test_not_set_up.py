@@ -60,12 +60,12 @@ def test_faults_are_reported_before_setup() -> None:
 
 def test_unrecorded_failover_by_the_old_agent_is_not_an_outage() -> None:
     nodes = with_old_agent(n1(state="stopped")), with_old_agent(n2(state="started"))
-    assert assess(*nodes).addresses[0].outage is None
+    assert not assess(*nodes).addresses[0].availability.is_down
 
 
 def test_prediction_from_the_maintenance_mode_of_setup_is_not_an_outage() -> None:
     active = n1(could_run=False)
-    assert assess(active, n2()).addresses[0].outage is None
+    assert not assess(active, n2()).addresses[0].availability.is_down
 
 
 @pytest.mark.parametrize(

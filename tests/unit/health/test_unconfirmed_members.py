@@ -40,7 +40,7 @@ def summarize(cluster: ClusterHealth) -> object:
     problems = [
         (each.key, each.message) for each in cluster.problems if each.kind != "configuration"
     ]
-    return problems, health.serving, health.failover
+    return problems, health.availability.verdict, health.failover
 
 
 @pytest.mark.parametrize("name", CASES)

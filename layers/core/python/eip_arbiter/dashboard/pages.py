@@ -67,7 +67,7 @@ NODE_COLUMNS = ("Node", "Role", "Service", "Pacemaker", "Last report", "Zone", "
 SEVERITY_CLASSES = {CRITICAL: "bad", WARNING: "warn", INFO: "dim", None: "good"}
 """The CSS color class of each severity. None means that there is no problem."""
 SERVING_CLASSES = {"yes": "good", "no": "bad", "unknown": "warn"}
-"""The CSS color class of each value of `AddressHealth.serving`."""
+"""The CSS color class of each value of `Availability.verdict`."""
 
 
 @dataclass(frozen=True)
@@ -285,7 +285,8 @@ def _list_address_cells(health: AddressHealth) -> list[str]:
     address, node = health.context.address, find_node_with_ip(health.context)
     # The resource's name is shown only if it differs from the default name.
     ip = address.ip if address.resource == DEFAULT_RESOURCE else address.label
-    serving = element("span", health.serving, class_=SERVING_CLASSES[health.serving])
+    verdict = health.availability.verdict
+    serving = element("span", verdict, class_=SERVING_CLASSES[verdict])
     return [ip, element("div", node.name if node else "none", class_="node"), serving]
 
 

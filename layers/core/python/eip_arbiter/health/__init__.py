@@ -6,8 +6,9 @@ through the reader that a caller passes in.
 
 - `problems` is the table of problems. Start reading there.
 - `remediations` is the table of the commands that operators should run next.
-- `addresses` summarizes one floating IP, from the evidence that the next three modules collect.
-- `serving` determines where the service runs, and `outages` whether that means that it is down.
+- `addresses` summarizes one floating IP, from `availability` and `readiness`.
+- `availability` determines whether the service is served. It uses `serving`, which shows where the
+  service runs, and `outages`, which finds the interruptions.
 - `readiness` determines whether a standby node could take over.
 - `membership` compares the members in Corosync with the nodes that the arbiter knows.
 - `survivors` combines the nodes' checks of quorum and fencing for `readiness`.

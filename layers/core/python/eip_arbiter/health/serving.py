@@ -1,15 +1,4 @@
-"""The evidence for whether the service of a floating IP is being served.
-
-The status, the alerts, the dashboard and the metrics share one definition, with three values:
-
-- *Serving*: a current report shows every resource of the service started or promoted on the node
-  that has the IP. The report can come from that node or from a peer.
-- *Not serving*: a resource is stopped, failed, starting, stopping or unpromoted there, or the
-  node is down, or the IP is somewhere else. `health.outages` describes these cases.
-- *Unknown*: there is no evidence either way, or a resource was restarted after a failure and no
-  monitor has had time to check it, or a resource was added and has not run yet. That is never
-  "ok", and never ends an outage.
-"""
+"""The evidence for where the service of a floating IP runs. `availability` interprets it."""
 
 from __future__ import annotations
 
