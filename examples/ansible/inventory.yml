@@ -5,7 +5,7 @@ web:
     n1: {ansible_host: 10.0.0.10}
     n2: {ansible_host: 10.0.1.10}
   vars:
-    eip_agent_package: ../../dist/eip-agent_0.6.0_all.deb
+    eip_agent_package: ../../dist/eip-agent_0.7.0_all.deb
     eip_agent_cluster_id: web
     eip_agent_bus: eip-arbiter
     eip_agent_table: eip-arbiter-Table-1ABCDEFGHIJKL

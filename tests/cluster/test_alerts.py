@@ -233,7 +233,7 @@ def test_advice_is_harmless_while_fencing_is_denied(cluster: Cluster) -> None:
 # Situations without an outage
 
 
-@scenario("reference", "postgres", down_alerts=0)
+@scenario("reference", "postgres", "two-fence-devices", down_alerts=0)
 def test_healthy_cluster_stays_ok_without_an_alert(cluster: Cluster) -> None:
     mailbox, deadline = Mailbox(cluster.aws), time.monotonic() + HEALTHY_SECONDS
     while time.monotonic() < deadline:

@@ -53,12 +53,55 @@ def test_emailed_cleanup_restores_the_service_after_the_repair(cluster: Cluster)
     for node in cluster.nodes:
         cluster.run(f"echo 'typo;' >> {NGINX_CONFIG}", node)
     cluster.service.crash(cluster.active)
-    email = wait_for_email(cluster, mailbox, "pcs resource cleanup")
+    email = wait_for_email(cluster, mailbox, "crm_resource --cleanup")
     assert "DOWN" in email.subject
     for node in cluster.nodes:
         cluster.run(f"sed -i '$d' {NGINX_CONFIG}", node)
     cluster.run(email.commands[0])
     wait_for_email(cluster, mailbox, "is serving again")
+
+
+def follow_emailed_repair(cluster: Cluster, mailbox: Mailbox, command: str, node: str) -> None:
+    """Run the command of the next alert, which must end the alert without a gap."""
+    email = wait_for_email(cluster, mailbox, command)
+    with cluster.expect_no_gap():
+        cluster.run(email.commands[0], node)
+        wait_for_email(cluster, mailbox, "is ok again")
+
+
+@scenario("defaults", "postgres")
+def test_emailed_command_ends_standby_mode(cluster: Cluster) -> None:
+    mailbox = Mailbox(cluster.aws)
+    cluster.set_standby_mode(cluster.standby, "on")
+    cluster.run(f"crm_standby --node {cluster.standby} --lifetime reboot --update on")
+    follow_emailed_repair(cluster, mailbox, "crm_standby", cluster.standby)
+
+
+@scenario("defaults", downtime_seconds=40, **ONE_MOVE)
+def test_emailed_cleanup_makes_the_failed_node_eligible_again(cluster: Cluster) -> None:
+    mailbox = Mailbox(cluster.aws)
+    cluster.run(f"echo 'typo;' >> {NGINX_CONFIG}", cluster.active)
+    cluster.service.crash(cluster.active)
+    cluster.wait_until_served(cluster.standby)
+    cluster.run(f"sed -i '$d' {NGINX_CONFIG}", cluster.active)
+    wait_for_email(cluster, mailbox, "moved from")
+    follow_emailed_repair(cluster, mailbox, "crm_resource --cleanup", cluster.standby)
+
+
+@scenario("fenced-web", downtime_seconds=250, fenced_nodes=1, down_alerts=1, **ONE_MOVE)
+def test_down_is_updated_when_fencing_fails(cluster: Cluster) -> None:
+    mailbox = Mailbox(cluster.aws)
+    cluster.run("crm_resource --resource fence --set-parameter pcmk_off_timeout -v 50")
+    cluster.wait_until_idle()
+    cluster.aws.faults.set(
+        "error", operation="StopInstances", code="UnauthorizedOperation", status=403
+    )
+    cluster.power_off(cluster.active)
+    wait_for_email(cluster, mailbox, f"is fencing {cluster.active}")
+    email = wait_for_email(cluster, mailbox, f"failed to fence {cluster.active}")
+    assert cluster.active in cluster.run(email.commands[0], cluster.standby)
+    cluster.restore_aws()
+    cluster.wait_until_served(cluster.standby)
 
 
 @scenario("web", downtime_seconds=35, **ONE_MOVE)

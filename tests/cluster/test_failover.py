@@ -160,6 +160,20 @@ def test_replaced_instance_can_take_over_again(cluster: Cluster) -> None:
         cluster.wait_until_ready()
 
 
+@scenario("web", downtime_seconds=45, moves=2, restarts=2)
+def test_replaced_instance_has_no_recorded_takeover(cluster: Cluster) -> None:
+    node = cluster.standby
+    cluster.switch_over()
+    cluster.wait_until_ready()
+    cluster.wait(lambda: f"by {node}: none" not in cluster.read_status()["message"], "it is shown")
+    cluster.power_off(node)
+    cluster.world.replace(node)
+    cluster.wait_until_served()
+    cluster.rejoin()
+    cluster.wait_until_ready()
+    assert f"by {node}: none" in cluster.read_status()["message"]
+
+
 @scenario("reference", downtime_seconds=90, restarts=2)
 def test_cloned_instance_never_gets_the_ip(cluster: Cluster) -> None:
     """The clone has the standby node's disk, name and tags, but has never joined the cluster."""

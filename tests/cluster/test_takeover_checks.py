@@ -6,6 +6,7 @@ power loss then shows whether the status was true.
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Callable
 from functools import partial
@@ -20,8 +21,7 @@ pytestmark = pytest.mark.timeout(1800)
 
 ALERT_SECONDS = 600
 """The longest time from a fault to its alert, and from the repair to the resolution."""
-QUIET_SECONDS = 200
-"""Longer than the interval of the checks, and than the grace period plus a reconciler run."""
+OTHER_INSTANCE = "i-0123456789abcdef0"
 FAILOVER_SECONDS = 45
 """How long to wait before concluding that no failover happens. This allows for fencing."""
 ONE_OUTAGE = {"downtime_seconds": 200, **ONE_MOVE}
@@ -96,14 +96,61 @@ def test_dead_quorum_server_opens_an_alert(cluster: Cluster) -> None:
     server.start()
 
 
-@scenario("fenced-web", fenced_nodes=1, **ONE_OUTAGE)
-def test_broken_fence_device_opens_an_alert(cluster: Cluster) -> None:
-    fencing = cluster.fencing
-    expect_alert_and_resolution(cluster, "fence device", fencing.break_agent, fencing.install_agent)
-    fencing.break_agent()
+@scenario("two-fence-devices", fenced_nodes=1, **ONE_OUTAGE)
+def test_broken_fence_device_opens_an_alert_until_a_cleanup(cluster: Cluster) -> None:
+    def repair() -> None:
+        cluster.fencing.install_agent()
+        advice = cluster.run("! eip-agent doctor", cluster.standby)
+        cluster.run(re.findall("Run: (crm_resource --cleanup .*)", advice)[0], cluster.standby)
+
+    cluster.run(f"pcs stonith update fence-{cluster.active} op monitor interval=10s timeout=60s")
+    with cluster.expect_no_gap():
+        expect_alert_and_resolution(cluster, "unable to fence", cluster.fencing.break_agent, repair)
+    cluster.fencing.break_agent()
     expect_no_failover_after_power_loss(cluster)
-    fencing.install_agent()
-    cluster.run(f"pcs stonith fence {cluster.active} --off", cluster.standby)  # As in the runbook.
+    cluster.fencing.install_agent()
+    cluster.run(f"stonith_admin --fence {cluster.active}", cluster.standby)  # As in the runbook.
+
+
+@scenario("fenced-web", downtime_seconds=70, fenced_nodes=1, **ONE_MOVE)
+def test_wrong_instance_id_opens_an_alert_until_it_is_corrected(cluster: Cluster) -> None:
+    set_host_map = cluster.fencing.set_host_map
+    with cluster.expect_no_gap():
+        inject = partial(set_host_map, **{cluster.active: OTHER_INSTANCE})
+        expect_alert_and_resolution(cluster, "wrong instance ID", inject, set_host_map)
+        set_host_map(**{cluster.standby: OTHER_INSTANCE})
+        advice = cluster.run("! eip-agent doctor", cluster.active)
+        assert f"wrong instance ID for {cluster.standby}" in advice
+        assert OTHER_INSTANCE in cluster.run(re.findall("Run: (cibadmin .*)", advice)[0])
+        set_host_map()
+        cluster.run("eip-agent doctor", cluster.active)
+    cluster.power_off(cluster.active)
+    cluster.wait_until_served(cluster.standby)
+
+
+@scenario("fenced-web")
+def test_disabled_device_of_a_fencing_level_opens_an_alert(cluster: Cluster) -> None:
+    # Pacemaker does not use this device, because it is in no level.
+    cluster.run(
+        f"pcs stonith create unused fence_aws region={cluster.aws.region} pcmk_host_list=n1"
+    )
+    cluster.run(f"pcs stonith level add 1 {cluster.active} fence")
+    disable, enable = (
+        partial(cluster.run, f"pcs stonith {each} fence") for each in ("disable", "enable")
+    )
+    expect_alert_and_resolution(cluster, "could not fence", disable, enable)
+
+
+@scenario("fenced-web")
+def test_agent_and_doctor_call_no_fence_device(cluster: Cluster) -> None:
+    """Without a host map, even `stonith_admin --list NODE` would call the device."""
+    cluster.run("pcs stonith update fence pcmk_host_map= op monitor interval=3600s")
+    cluster.wait_until_idle()
+    since = cluster.aws.journal.now()
+    cluster.observe(70)  # The agents repeat their checks within 30 s of a change.
+    cluster.run("eip-agent doctor", cluster.standby)
+    calls = cluster.aws.journal.calls(since=since, service="ec2")
+    assert "fence_aws" not in {call.principal for call in calls}
 
 
 @scenario("fenced-web", fenced_nodes=1, **ONE_OUTAGE)
@@ -119,8 +166,8 @@ def test_disabled_fence_device_opens_an_alert(cluster: Cluster) -> None:
 
 
 @scenario("fenced-web", downtime_seconds=70, fenced_nodes=1, **ONE_MOVE)
-def test_fence_device_that_failed_to_start_but_works_opens_no_alert(cluster: Cluster) -> None:
-    mailbox = Mailbox(cluster.aws)
+def test_repaired_fence_device_works_although_the_status_warns(cluster: Cluster) -> None:
+    """Pacemaker also fences with a device that has failed to start, so the status says "might"."""
     cluster.fencing.break_agent()
     cluster.run("pcs stonith update fence op monitor interval=5s timeout=60s")
     cluster.wait(
@@ -128,9 +175,7 @@ def test_fence_device_that_failed_to_start_but_works_opens_no_alert(cluster: Clu
         "the device has failed to start on every node",
     )
     cluster.fencing.install_agent()
-    cluster.observe(60)  # An agent may have queried the device while it was broken.
-    expect_ok(cluster, QUIET_SECONDS)
-    assert mailbox.receive() == []
+    cluster.wait(lambda: "might be unable" in cluster.read_status()["message"], "the status warns")
     assert cluster.machines.started_on("fence") == ()
     cluster.power_off(cluster.active)
     cluster.wait_until_served(cluster.standby)

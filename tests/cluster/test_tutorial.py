@@ -21,6 +21,7 @@ from tests.cluster.harness.cluster import Cluster
 from tests.cluster.harness.scenario import ONE_MOVE, scenario
 from tests.cluster.harness.terminal import Terminal, find_install_command
 from tests.cluster.test_emails import wait_for_email
+from tests.cluster.test_migration import join as join_without_setup
 from tests.e2e.docs.ipv6_steps import add_ipv6
 from tests.e2e.docs.pages import Block, list_missing_lines, read_blocks
 from tools.lab.cluster.protocol import ClusterError
@@ -167,6 +168,23 @@ def test_documented_commands_add_ipv6_force_a_failover_and_leave(cluster: Cluste
     cluster.wait_until_ready()
 
 
+def expect_doctors_to_pass_in_trial(cluster: Cluster) -> None:
+    cluster.wait(lambda: not cluster.run_cli("doctor", CLUSTER_ID).returncode, "doctor passes")
+    outputs = [cluster.run_cli(command, CLUSTER_ID).stdout for command in ("status", "doctor")]
+    outputs += [cluster.run("eip-agent doctor", node) for node in cluster.nodes]
+    for output in outputs:
+        assert "permissions" in output
+        assert not re.search("eip-agent setup|dry run succeeded", output)
+    assert cluster.read_status()["addresses"][0]["failover"] == "unknown"
+
+
+@scenario("overlay", migrates_from="aws-vpc-move-ip")
+def test_doctors_pass_in_a_trial_with_an_overlay_ip(cluster: Cluster) -> None:
+    join_without_setup(cluster)
+    cluster.wait(lambda: cluster.read_status().get("state") == "not_set_up", "the agents report")
+    expect_doctors_to_pass_in_trial(cluster)
+
+
 # The downtime is that of `awseip`, whose AWS CLI is slow on a busy machine.
 @scenario("fenced-web", migrates_from="awseip", downtime_seconds=120, **ONE_MOVE)
 def test_arbiter_only_watches_during_the_trial(cluster: Cluster) -> None:
@@ -178,6 +196,7 @@ def test_arbiter_only_watches_during_the_trial(cluster: Cluster) -> None:
     join_as_documented(cluster, start)
     cluster.wait(lambda: cluster.read_status().get("state") == "not_set_up", "the agents report")
     assert "The arbiter only watches" in cluster.run_cli("status", CLUSTER_ID).stdout
+    expect_doctors_to_pass_in_trial(cluster)
 
     cluster.ban("n1")
     cluster.wait_until_served("n2")
@@ -185,7 +204,7 @@ def test_arbiter_only_watches_during_the_trial(cluster: Cluster) -> None:
     cluster.wait(lambda: "n2 gets" in cluster.run_cli("history", CLUSTER_ID).stdout, "it is listed")
 
     cluster.fencing.break_agent()
-    wait_for_email(cluster, mailbox, "could not fence")
+    wait_for_email(cluster, mailbox, "unable to fence")
     cluster.fencing.install_agent()
     cluster.run("pcs stonith cleanup")
     calls = cluster.aws.journal.calls(since=cluster.started_at, service="ec2")

@@ -29,6 +29,7 @@ _EXPLAINED_PROBLEMS = 3
 """How many problems `list` shows with their details. More would not fit on a small screen."""
 _NODE_DIAGNOSIS = "To diagnose Pacemaker, run as root on a node: eip-agent doctor"
 """The next step if the problems' own commands would only show the problems again."""
+_LIST_LEGEND = "(ok: no obstacle to a failover is known; TAKEOVER: the last recorded one)"
 _NO_WRAP_COLUMNS = frozenset({"ADDRESS", "ACTIVE", "NODE"})
 """Columns that never wrap in a narrow terminal, because users copy their values into commands."""
 
@@ -68,12 +69,14 @@ def render_clusters(
     problems end with it. Only the worst problems are explained. Each other problem gets one line
     if it is an outage or if `all_problems` is set. ZONE is the zone of the active node.
     """
-    table = _create_table("STATE", "CLUSTER", "ADDRESS", "ACTIVE", "SINCE", "FAILOVER", "ZONE")
+    table = _create_table(
+        "STATE", "CLUSTER", "ADDRESS", "ACTIVE", "SINCE", "FAILOVER", "TAKEOVER", "ZONE"
+    )
     for cluster in response["clusters"]:
         zones = {node["instance"]: node["zone"] for node in cluster["instances"]}
         rows = [_format_address_row(address, zones) for address in cluster["addresses"]]
         # A cluster without addresses still gets one row.
-        for cells in rows or [["-", "none", "-", "unknown", ""]]:
+        for cells in rows or [["-", "none", "-", "unknown", "-", ""]]:
             table.add_row(_render_severity(cluster["severity"]), cluster["cluster"], *cells)
     problems = [problem for cluster in response["clusters"] for problem in cluster["problems"]]
     problems.sort(key=lambda problem: problem["severity"] != "critical")
@@ -85,7 +88,7 @@ def render_clusters(
     footer = [f"{omitted} more not shown. Use --limit to show more."] if omitted else []
     footer.append(response["totals"])
     explained = [_render_problem(problem, has_command=True) for problem in reversed(worst)]
-    return Group(table, Text(), *lines[::-1], *explained, *footer)
+    return Group(table, Text(_LIST_LEGEND, style="dim"), *lines[::-1], *explained, *footer)
 
 
 def render_status(response: responses.StatusResponse, *, verbose: bool = False) -> RenderableType:
@@ -103,6 +106,10 @@ def render_status(response: responses.StatusResponse, *, verbose: bool = False) 
         if verbose or not address["active_node"] or address["phase"] == "moving"
     ]
     details += map(_describe_node, response["nodes"]) if verbose else ()
+    # Without problems, the response's message has the takeovers.
+    for address in response["addresses"] if response["problems"] else ():
+        if takeovers := "; by ".join(_list_takeovers(address, has_active=True)):
+            details.append(f"Last recorded takeover of {address['address']} by {takeovers}.")
     details.append(response["fallback"]["message"])
     footer = Text("".join(f"\n{line}" for line in details))
     return Group(_render_summary(response, "status"), table, footer)
@@ -137,7 +144,11 @@ def render_doctor(response: responses.DoctorResponse) -> RenderableType:
             text = f"Check failed ({check['check']}): {check['message']}\n\n"
             parts.append(_render_unwrapped(text, SEVERITY_STYLES["critical"]))
     next_step = "To check quorum and fencing too, run on a node: sudo eip-agent doctor\n"
-    footer = [] if response["problems"] else [_render_unwrapped(next_step)]
+    footer = (
+        []
+        if response["problems"] and response["outcome"] != "ok"
+        else [_render_unwrapped(next_step)]
+    )
     return Group(*parts, table, *render_warnings(response), *footer)
 
 
@@ -191,15 +202,33 @@ def _render_unwrapped(text: str, style: str = "") -> RenderableType:
 def _format_address_row(
     address: responses.AddressStatus, zones: dict[str, str | None]
 ) -> list[str]:
-    """Return the cells for the columns ADDRESS, ACTIVE, SINCE, FAILOVER and ZONE."""
+    """Return the cells for the columns ADDRESS, ACTIVE, SINCE, FAILOVER, TAKEOVER and ZONE."""
     down_ms, zone = address["down_since_ms"], zones.get(address["active_instance"] or "") or ""
     since = f"down {format_age(down_ms)}" if down_ms else format_age(address["since_ms"])
     return [
         format_address(address),
         address["active_node"] or "none",
         since,
-        address["failover"],
+        _format_failover(address),
+        ", ".join(_list_takeovers(address)) or "-",
         zone,
+    ]
+
+
+def _format_failover(address: responses.AddressStatus) -> str:
+    """Return the key `failover` for display. Its value "yes" would read like a promise."""
+    return "ok" if address["failover"] == "yes" else address["failover"]
+
+
+def _list_takeovers(address: responses.AddressStatus, *, has_active: bool = False) -> list[str]:
+    """Return the standby nodes' last takeovers, as in "n2: 3 d ago".
+
+    `has_active` adds the active node, if it has a recorded takeover.
+    """
+    return [
+        f"{each['node']}: " + (f"{format_age(each['at_ms'])} ago" if each["at_ms"] else "none")
+        for each in address.get("last_takeovers", ())
+        if each["instance"] != address["active_instance"] or (has_active and each["at_ms"])
     ]
 
 
@@ -220,7 +249,7 @@ def _describe_address(address: responses.AddressStatus, *, verbose: bool) -> str
     verb = "is being moved to" if address["phase"] == "moving" else "is assigned to"
     text = f"{format_address(address)} {verb} {address['active_node'] or 'no node'}"
     grant = f"term {address['term']}, reason {address['granted_by'] or 'none'}"
-    return f"{text} ({grant}). Failover: {address['failover']}." if verbose else f"{text}."
+    return f"{text} ({grant}). Failover: {_format_failover(address)}." if verbose else f"{text}."
 
 
 def _describe_node(node: responses.NodeStatus) -> str:

@@ -102,7 +102,7 @@ def _add_doctor_command(commands: Subparsers) -> None:
         commands,
         "doctor",
         _run_doctor,
-        summary="check whether this node is ready for a failover",
+        summary="check this node for known obstacles to a failover",
         description="Check the agent, its access to AWS, the arbiter's record of this node, and "
         "the cluster's configuration. Nothing is changed. Run this command as root on each node. "
         "The exit status is 1 if a check has failed, and 2 if there are only warnings.",

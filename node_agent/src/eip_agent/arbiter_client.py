@@ -10,6 +10,7 @@ from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE, NodeReport
 from eip_contract.state import ClusterState
 from eip_contract.state_item import STATE_SORT_KEY, cluster_partition_key, parse_state_item
+from eip_contract.takeovers import CHECK_SORT_KEY, Takeovers, parse_takeovers
 from eip_contract.validation import PARSE_ERRORS
 
 from eip_agent.aws.client import AwsClock, CredentialProvider, ServiceClient
@@ -71,13 +72,24 @@ class AwsArbiterClient:
     def read_state(self) -> ClusterState:
         """Read the cluster's state. It is an error if the arbiter does not know the cluster."""
         cluster_id = self._settings.cluster_id
-        key = {"pk": {"S": cluster_partition_key(cluster_id)}, "sk": {"S": STATE_SORT_KEY}}
-        request = {"TableName": self._settings.table, "Key": key}
-        state = _parse_state(cluster_id, self._table.call("DynamoDB_20120810.GetItem", request))
+        state = _parse_state(cluster_id, self._get_item(STATE_SORT_KEY))
         if state is None:
             message = f"the arbiter knows no instance with the tag eip-arbiter:cluster={cluster_id}"
             raise AwsError("refused", message)
         return state
+
+    def read_takeovers(self) -> Takeovers:
+        """Read the cluster's recorded takeovers, which only `doctor` needs."""
+        response = self._get_item(CHECK_SORT_KEY)
+        try:
+            return parse_takeovers(response.get("Item", {}))
+        except PARSE_ERRORS as error:
+            raise AwsError("http", f"the check item cannot be read: {error}") from error
+
+    def _get_item(self, sort_key: str) -> Mapping[str, Any]:
+        key = {"pk": {"S": cluster_partition_key(self._settings.cluster_id)}, "sk": {"S": sort_key}}
+        request = {"TableName": self._settings.table, "Key": key}
+        return self._table.call("DynamoDB_20120810.GetItem", request)
 
     def close_ipv4_connections(self) -> None:
         """Close the connections that a change of the public IP breaks. Any thread may call this."""

@@ -32,6 +32,7 @@ from eip_agent.snapshot import (
     Task,
     advance,
     record_arbiter_state,
+    record_event,
     record_failed_poll,
     record_poll,
     track,
@@ -145,8 +146,8 @@ class Agent:
 
     def watch_cluster(self) -> None:
         """Wait briefly for an event, and then check the links. Any change makes a poll due."""
-        if self.manager.wait_for_event(schedule.LINK_SECONDS):
-            self.shared.apply(lambda s: replace(s, alerted_at=s.now))
+        if event := self.manager.wait_for_event(schedule.LINK_SECONDS):
+            self.shared.apply(lambda s: record_event(s, event))
         self._run_step(Task.LINKS, self._read_links, self.shared.snapshot)
 
     def _run_step(self, task: Task, step: Callable[[Snapshot], None], before: Snapshot) -> None:

@@ -74,21 +74,36 @@ class Fencing:
         """The current instance of each node. A scenario can replace an instance."""
         return {name: node.instance_id for name, node in self._world.nodes.items()}
 
-    def enable(self) -> None:
-        """Create the fence device, and enable fencing in Pacemaker."""
+    def enable(self, *, has_device_per_node: bool = False) -> None:
+        """Create the device `fence`, or `fence-NODE` for each node, and enable fencing."""
         cluster = self._cluster
         cluster.install(_ORIGINAL, FENCE_AGENT)
         cluster.install(f"{_ORIGINAL}.xml", cluster.shell("n1", f"{_ORIGINAL} -o metadata"))
         self.install_agent()
-        hosts = ";".join(map(":".join, self._instance_ids.items()))
-        cluster.shell(
-            "n1",
-            f"pcs stonith create fence fence_aws region={self._aws.region} 'pcmk_host_map={hosts}'"
-            " power_timeout=600 op start timeout=600s monitor interval=300s timeout=60s",
-        )
+        if has_device_per_node:
+            for node, instance_id in self._instance_ids.items():
+                self._create_device(f"fence-{node}", f"{node}:{instance_id}")
+                cluster.shell("n1", f"pcs constraint location fence-{node} avoids {node}")
+        else:
+            self._create_device("fence", self._build_host_map())
         for name, value in _PROPERTIES.items():
             cluster.shell("n1", f"crm_attribute --name {name} --update {value}")
         self.is_enabled = True
+
+    def _create_device(self, name: str, hosts: str) -> None:
+        self._cluster.shell(
+            "n1",
+            f"pcs stonith create {name} fence_aws region={self._aws.region} 'pcmk_host_map={hosts}'"
+            " power_timeout=600 op start timeout=600s monitor interval=300s timeout=60s",
+        )
+
+    def _build_host_map(self, **instance_ids: str) -> str:
+        return ";".join(map(":".join, (self._instance_ids | instance_ids).items()))
+
+    def set_host_map(self, **instance_ids: str) -> None:
+        """Give the device `fence` these instance IDs by node name, and the right IDs otherwise."""
+        hosts = self._build_host_map(**instance_ids)
+        self._cluster.shell("n1", f"crm_resource --resource fence -p pcmk_host_map -v '{hosts}'")
 
     def install_agent(self) -> None:
         """Install the working fence agent on every node."""

@@ -83,6 +83,7 @@ class Variant:
             `properties`, an empty value stands for Pacemaker's own default.
         layout: How the nodes reach AWS, as a key of the emulator's `LAYOUTS`.
         has_fencing: True if the cluster uses `fence_aws`.
+        has_device_per_node: True for one fence device per node, and False for a shared device.
         has_quorum_device: True if the cluster has a quorum device instead of `two_node`.
         has_fallback: True if the nodes may move the IP themselves while the arbiter is down.
         has_overlay_ip: True for an overlay IP, and False for an Elastic IP.
@@ -103,6 +104,7 @@ class Variant:
     defaults: Mapping[str, str] = field(default_factory=dict)
     layout: str = "dual-stack"
     has_fencing: bool = False
+    has_device_per_node: bool = False
     has_quorum_device: bool = False
     has_fallback: bool = True
     has_overlay_ip: bool = False
@@ -121,6 +123,7 @@ _WEB = Variant(
     followed_resource="website",
     placement=["resource group add website eip --before nginx"],
 )
+_FENCED_WEB = replace(_WEB, has_fencing=True, properties={"no-quorum-policy": "stop"})
 _DEFAULTS = replace(
     _WEB,
     properties={"no-quorum-policy": ""},
@@ -148,7 +151,8 @@ VARIANTS: Mapping[str, Variant] = {
     "auto-assigned-web": replace(_WEB, layout="auto-assigned"),
     "no-fallback": replace(_WEB, has_fallback=False),
     "three-web": replace(_WEB, size=3, properties={"no-quorum-policy": "stop"}),
-    "fenced-web": replace(_WEB, has_fencing=True, properties={"no-quorum-policy": "stop"}),
+    "fenced-web": _FENCED_WEB,
+    "two-fence-devices": replace(_FENCED_WEB, has_device_per_node=True),
     "quorum-device": replace(_WEB, has_quorum_device=True, properties={"no-quorum-policy": "stop"}),
     "defaults": _DEFAULTS,
     "defaults-no-fallback": replace(_DEFAULTS, has_fallback=False),
@@ -308,7 +312,7 @@ def _configure(cluster: Cluster, variant: Variant, case: Case) -> None:
 def _install_service(cluster: Cluster, variant: Variant) -> None:
     cluster.service.install()
     if variant.has_fencing:
-        cluster.fencing.enable()
+        cluster.fencing.enable(has_device_per_node=variant.has_device_per_node)
     for command in variant.extra_resources:
         cluster.run(f"pcs {command}")
     if cluster.service.top_resource != IP_RESOURCE:

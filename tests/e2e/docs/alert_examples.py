@@ -61,7 +61,8 @@ STATES = {
     ),
     "configuration": snapshot(holding(has_fallback=True), standing_by(has_fallback=False)),
     "planned": snapshot(holding(service=build_nginx("disabled")), standing_by()),
-    "setup": snapshot(holding(externally_managed=("eip",)), standing_by()),
+    "setup": snapshot(holding(needs_setup=True), standing_by()),
+    "trial": snapshot(holding(externally_managed=("eip",)), standing_by()),
 }
 """For each row of the table, a cluster that has that problem."""
 FINDINGS = {"move-refused": {"eip": Ec2Findings(NOW, dry_run_errors={N2: "UnauthorizedOperation"})}}

@@ -98,7 +98,7 @@ def _use_scheduler() -> Iterator[str]:
 
 
 def is_ready(state: State) -> bool:
-    """Return True if the status says that a standby node is ready to take over `ip`."""
+    """Return True if the status shows no obstacle to a failover of `ip`."""
     health = _check_health(state, state.server, with_predictions=True)
     return health.addresses[0].failover == "yes"
 

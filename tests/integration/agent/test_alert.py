@@ -7,6 +7,9 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from eip_agent.cluster import Event
+from eip_agent.config import Settings
+from eip_agent.pacemaker.manager import ALERT_PIPE, PacemakerManager
 
 from tests.support.agent.fake_node import ROOT, FakeNode
 
@@ -46,6 +49,17 @@ def test_link_that_goes_down_is_reported_without_an_alert(node: FakeNode) -> Non
     report = node.wait_for_report(lambda report: report.suspects, "the suspicion arrives")
     assert list(report.suspects) == ["n2"]
     assert (report.members, report.next_report_within_ms) == (("n1", "n2"), 1000)
+
+
+@pytest.mark.parametrize(
+    ("task", "rc", "stopped"), [("stop", 0, {"nginx"}), ("stop", 1, set()), ("start", 0, set())]
+)
+def test_alert_names_a_resource_only_after_a_successful_stop(
+    tmp_path: Path, task: str, rc: int, stopped: set[str]
+) -> None:
+    manager = PacemakerManager(Settings(run_dir=str(tmp_path)))
+    run_alert_agent(recipient=tmp_path / ALERT_PIPE, task=task, rc=rc, rsc="nginx:1")
+    assert manager.wait_for_event(0) == Event(frozenset(stopped))
 
 
 @pytest.mark.parametrize("has_run", [False, True])

@@ -11,7 +11,7 @@ import pytest
 from eip_arbiter_cli.commands import cli
 
 DOCS = Path(__file__).parents[3] / "docs"
-_COMMAND = re.compile(r"eip-arbiter ((?:[a-z]|-(?=\w))[^`\n|)]*)")
+_COMMAND = re.compile(r"eip-arbiter ((?:[a-z]|-(?=\w))[^`\n|&)]*)")
 GUIDE_COMMANDS = {
     example.rstrip()
     for page in ("getting-started.md", "leave.md", "operations.md", "runbook.md")

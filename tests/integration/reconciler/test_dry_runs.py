@@ -26,7 +26,10 @@ from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.faults import Fault
 
 MINUTE_MS = 60_000
-DENIAL = "n2 cannot get the floating IP: an EC2 dry run failed with UnauthorizedOperation."
+DENIAL = (
+    "n2 cannot get the floating IP from the arbiter: "
+    "an EC2 dry run failed with UnauthorizedOperation."
+)
 
 
 def count_changing_calls(cluster: Cluster, since: float) -> Counter[str]:

@@ -7,9 +7,9 @@ from dataclasses import replace
 
 import pytest
 from eip_arbiter.arbitration.notifications import PROBLEM_OPENED, PROBLEM_RESOLVED
-from eip_arbiter.aws.fleet_store import CHECK_SORT_KEY
 from eip_contract.report import NodeReport, NodeState
 from eip_contract.service import ServiceInstance, ServiceReport, ServiceState
+from eip_contract.takeovers import CHECK_SORT_KEY
 
 from tests.support.alerted_cluster import AlertedCluster, with_lost_peer
 from tests.support.cluster_driver import Cluster

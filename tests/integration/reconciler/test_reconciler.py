@@ -129,7 +129,8 @@ class TestReadiness:
         local_reconciler.run_once(1)
         n2 = local_reconciler.cluster.world.nodes["n2"]
         assert local_reconciler.problems == (
-            "n2 cannot get the floating IP: an EC2 dry run failed with UnauthorizedOperation. "
+            "n2 cannot get the floating IP from the arbiter: "
+            "an EC2 dry run failed with UnauthorizedOperation. "
             f"The eip-arbiter:cluster tag may be missing on {n2.instance_id} or {n2.interface_id}."
         )
         assert [each.kind for each in local_reconciler.health.problems] == ["move-refused"]

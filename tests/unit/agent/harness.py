@@ -20,6 +20,7 @@ from eip_agent.cluster import (
     Cluster,
     ClusterError,
     EndMove,
+    Event,
     Move,
     PublishInstanceId,
     Service,
@@ -62,6 +63,7 @@ class Node:
         now: The virtual time in seconds.
         cluster: What a poll returns. The agent's changes appear there, but move no resource.
         arbiter_state: The fake arbiter's state. It stores reports, but makes no decisions.
+        event: The event that the cluster manager announces next.
         is_dc_idle: The DC's response.
         prediction: The scheduler's response.
         takeovers: The response about a failure by resource, if it differs from `prediction`.
@@ -130,7 +132,7 @@ class Node:
         self.changes: list[Change] = []
         self.calls: dict[Task | str, list[float]] = defaultdict(list)
         self._running: set[object] = set()
-        self._has_event = False
+        self.event: Event | None = None
         self.place(**{active: "started"})
         self.restart()
 
@@ -201,7 +203,7 @@ class Node:
     def set_cluster(self, **fields: Any) -> None:
         """Change the cluster, which announces an event."""
         self.cluster = replace(self.cluster, revision=f"{self.cluster.revision}.", **fields)
-        self._has_event = True
+        self.event = Event()
 
     def set_service(self, **fields: Any) -> None:
         """Change the service of each followed resource."""
@@ -318,9 +320,9 @@ class Node:
         could_run = self.could_run(resource, node)
         return self.takeovers.get(resource, could_run)
 
-    def wait_for_event(self, _timeout_seconds: float, /) -> bool:
-        has_event, self._has_event = self._has_event, False
-        return has_event
+    def wait_for_event(self, _timeout_seconds: float, /) -> Event | None:
+        event, self.event = self.event, None
+        return event
 
     def check_takeover(self) -> TakeoverChecks:
         self._call(Task.TAKEOVER)

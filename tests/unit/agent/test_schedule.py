@@ -169,6 +169,15 @@ def test_slow_predictions_take_a_tenth_of_the_time_at_most() -> None:
     assert count_calls(node.run(10), 200)[Task.SCHEDULER] == 4
 
 
+def test_outdated_prediction_is_replaced_within_a_minute_even_if_it_was_slow() -> None:
+    node = Node()
+    node.delays[Task.SCHEDULER], node.prediction = 15, False
+    assert node.run(1).run(1).resource.could_run is False
+    node.delays[Task.SCHEDULER], node.prediction = 0, True
+    node.set_cluster()
+    assert node.run(60).resource.could_run is True
+
+
 def test_arrival_of_the_ip_is_noticed_within_a_second_and_closes_the_connections() -> None:
     node = Node().run(1)
     node.decide(holder=N1)

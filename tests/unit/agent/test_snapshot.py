@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from eip_agent.cluster import ClusterError, Mode
+from eip_agent.cluster import ClusterError, Event, Mode
 from eip_agent.snapshot import Task, record_arbiter_state
 
 from tests.unit.agent.harness import N1, N2, Node
@@ -51,6 +51,43 @@ def test_resource_is_not_presumed_stopped_after_pacemaker_has_run() -> None:
     node = Node("n1")
     node.run(1).set_cluster(state="offline")
     assert (node.run(1).resource.state, node.resource.is_presumed_stopped) == ("unknown", False)
+
+
+@pytest.mark.parametrize(
+    ("state", "mode", "is_stopped"),
+    [
+        ("online", Mode.MANAGED, True),
+        ("standby", Mode.MANAGED, True),
+        ("online", Mode.UNMANAGED, False),
+        ("maintenance", Mode.MANAGED, False),
+    ],
+)
+def test_stop_is_presumed_if_pacemaker_was_shutting_down_and_managed_the_resource(
+    state: str, mode: Mode, is_stopped: bool
+) -> None:
+    node = Node("n1").run(5)
+    node.set_service(mode=mode)
+    node.set_cluster(state=state, available=frozenset())
+    assert not node.run(1).resource.is_presumed_stopped
+    node.errors[Task.CLUSTER] = ClusterError("timed out")
+    assert not node.run(11).resource.is_presumed_stopped
+    node.errors[Task.CLUSTER] = DISCONNECTED
+    assert node.run(11).resource.is_presumed_stopped is is_stopped
+
+
+@pytest.mark.parametrize(
+    ("stopped", "has_polled", "is_stopped"),
+    [("eip", False, True), ("app", False, True), ("other", False, False), ("app", True, False)],
+)
+def test_stop_is_presumed_if_pacemaker_announced_it_and_exited_before_a_poll(
+    stopped: str, has_polled: bool, is_stopped: bool
+) -> None:
+    node = Node("n1").run(5)
+    node.event = Event(frozenset({stopped}))
+    if has_polled:
+        node.run(1)
+    node.errors[Task.CLUSTER] = DISCONNECTED
+    assert node.run(11).resource.is_presumed_stopped is is_stopped
 
 
 def test_resource_is_presumed_stopped_if_pacemaker_has_never_run() -> None:

@@ -12,7 +12,7 @@ from eip_arbiter.reconciler.alerts import update_alerts
 from eip_contract.state import Node
 
 from tests.support.builders import NOW
-from tests.unit.health.test_problems import assess, list_kinds, n1, n2
+from tests.unit.health.test_problems import TWO_IPS, assess, list_kinds, n1, n2
 
 MISSING: dict[str, Any] = {"state": "stopped", "could_run": None, "is_missing": True}
 NEVER_GRANTED = {"holder": None, "term": 0, "rule": ""}
@@ -30,7 +30,6 @@ def without_settings(node: Node) -> Node:
 
 NOT_SET_UP = {
     "missing settings": assess(without_settings(n1()), without_settings(n2())),
-    "old agent": assess(with_old_agent(n1()), with_old_agent(n2())),
     "no resource": assess(n1(**MISSING), n2(**MISSING), at=NEVER_GRANTED),
     "unassociated IP": assess(n1(**MISSING), n2(**MISSING), at={**NEVER_GRANTED, "location": None}),
 }
@@ -45,6 +44,24 @@ def test_joined_cluster_names_the_next_step_without_an_alert(case: str) -> None:
         case in ("no resource", "unassociated IP")
     )
     assert update_alerts(cluster, {}, NOW + HOUR_MS)[1] == []
+
+
+def test_trial_advises_no_setup_and_promises_no_failover() -> None:
+    cluster = assess(*(without_settings(with_old_agent(node)) for node in (n1(), n2())))
+    summary = format_summary(cluster)
+    (address,) = summary["addresses"]
+    assert (summary["state"], address["state"], address["failover"]) == (
+        "not_set_up",
+        "ok",
+        "unknown",
+    )
+    assert [(each.kind, each.repair) for each in cluster.problems] == [("trial", "")]
+    assert update_alerts(cluster, {}, NOW + HOUR_MS)[1] == []
+
+
+def test_old_agent_for_only_one_of_two_ips_is_an_unfinished_setup() -> None:
+    kinds = list_kinds(assess(with_old_agent(n1()), with_old_agent(n2()), addresses=TWO_IPS))
+    assert ("setup" in kinds, "trial" in kinds) == (True, False)
 
 
 def test_resource_that_is_deleted_after_setup_is_a_warning() -> None:

@@ -25,7 +25,7 @@ from tests.unit.health.test_problems import (
 from tests.unit.health.test_survivors import NO_DEVICE
 
 STATUS, DOCTOR = "eip-arbiter status web", "eip-arbiter doctor web"
-AGENT_DOCTOR, CLEANUP = "eip-agent doctor", "pcs resource cleanup"
+AGENT_DOCTOR, CLEANUP = "eip-agent doctor", "crm_resource --cleanup"
 JOIN = "eip-arbiter join web --node INSTANCE_ID"
 FAILED_N1 = n1(state="failed", **FAILED)
 STANDBY_MODE: dict[str, Any] = {"pacemaker_state": "standby"}
@@ -34,7 +34,7 @@ CASES = {
     "resource failed, standby mode": (assess(FAILED_N1, n2(**STANDBY_MODE)), CLEANUP),
     "resource failed on the standby node": (assess(n1(), n2(state="failed")), CLEANUP),
     "failure keeps the standby node banned": (assess(n1(), n2(**FAILED)), CLEANUP),
-    "standby mode": (assess(n1(), n2(**STANDBY_MODE)), "pcs node unstandby"),
+    "standby mode": (assess(n1(), n2(**STANDBY_MODE)), "crm_standby --delete"),
     "standby mode after a failure": (assess(n1(), n2(**STANDBY_MODE, **FAILED)), CLEANUP),
     "standby mode in an outage": (assess(DEAD_N1, n2(**LOST_N1, **STANDBY_MODE)), STATUS),
     "ban": (assess(n1(), n2(**BANNED)), AGENT_DOCTOR),
@@ -43,8 +43,14 @@ CASES = {
     "stopped instance": (assess(n1(), with_ec2_state("stopped", n2())), STATUS),
     "fencing": (assess(DEAD_N1, n2(**LOST_N1, **FAILED, fencing={"n1": "pending"})), STATUS),
     "failed fencing": (
-        assess(DEAD_N1, n2(**LOST_N1, **FAILED, fencing={"n1": "failed"})), "pcs stonith history",
+        assess(DEAD_N1, n2(**LOST_N1, **FAILED, fencing={"n1": "failed"})),
+        "stonith_admin --history '*'",
     ),
+    "no quorum": (
+        assess(DEAD_N1, n2(**LOST_N1, quorate=False, fencing={"n1": "required"})),
+        "corosync-quorumtool -s",
+    ),
+    "no quorum and failure": (assess(DEAD_N1, n2(**LOST_N1, **FAILED, quorate=False)), CLEANUP),
     "slow start after a failure": (assess(FAILED_N1, n2(state="starting")), STATUS),
     "dry run": (assess(ec2={"dry_run_errors": {N2: "No"}}), DOCTOR),
 }  # fmt: skip
@@ -58,7 +64,19 @@ def test_first_problem_has_the_command_for_its_cause(name: str) -> None:
 
 def test_instruction_names_the_node_and_puts_the_repair_before_the_cleanup() -> None:
     (problem, *_) = assess(n1(), n2(state="failed")).problems
-    assert problem.instruction.startswith("First repair the failed resource on n2. Then run ")
+    assert "First repair the failed resource on n2. Then run " in problem.instruction
+
+
+def test_repair_warns_of_a_move_unless_the_service_is_down() -> None:
+    warning = "This step moves the service if Pacemaker prefers n2"
+    for name in ("standby mode", "resource failed on the standby node"):
+        assert CASES[name][0].problems[0].instruction.startswith(warning)
+    assert CASES["resource failed"][0].problems[0].instruction.startswith("First repair")
+
+
+def test_no_command_needs_a_cluster_shell() -> None:
+    """RHEL has only pcs, and SLES has only crmsh."""
+    assert not {row.command.split()[0] for row in TABLE} & {"pcs", "crm"}
 
 
 @pytest.mark.parametrize(
@@ -83,7 +101,7 @@ def test_only_the_repairs_change_anything() -> None:
         "eip-agent doctor",
         "corosync-cfgtool -s",
         "corosync-quorumtool -s",
-        "pcs stonith history",
+        "stonith_admin --history '*'",
     }
 
 

@@ -104,8 +104,40 @@ def test_open_alert_is_updated_once_when_a_repair_becomes_known(checks: Checks) 
     failed = n1(), n2(state="failed")
     assert checks.run(3, NO_STANDBY) == [AT_RISK]
     assert checks.run(3, failed) == [f"Update: {AT_RISK}"]
-    assert checks.sent[-1].detail["command"] == "pcs resource cleanup"
+    assert checks.sent[-1].detail["command"] == "crm_resource --cleanup"
     assert checks.run(3, NO_STANDBY) + checks.run(3, failed) == []
+
+
+def lose_n1(**changes: Any) -> tuple[Node, Node]:
+    return n1(ago_ms=60_000), n2(**LOST_N1, **changes)
+
+
+def test_outage_is_updated_once_for_each_new_command(checks: Checks) -> None:
+    pending, failed = (lose_n1(fencing={"n1": state}) for state in ("pending", "failed"))
+    assert checks.run(2, pending) == [DOWN]
+    for nodes, cause in ((failed, "failed to fence"), (lose_n1(quorate=False), "has no quorum")):
+        assert checks.run(2, nodes) == [f"Update: {DOWN}"]
+        assert cause in checks.sent[-1].detail["details"]
+    assert checks.run(2, pending) + checks.run(2, failed) == []
+
+
+def test_command_that_only_shows_the_status_is_no_news(checks: Checks) -> None:
+    assert checks.run(2, lose_n1()) == [DOWN]
+    assert checks.run(2, lose_n1(fencing={"n1": "pending"})) == []
+
+
+def test_outage_does_not_use_up_the_grace_period_of_another_problem(checks: Checks) -> None:
+    assert checks.run(5, (n1(state="stopped"), n2(**BANNED))) == [DOWN]
+    assert checks.run(2, NO_STANDBY) == ["Resolved: web is serving again, but is still at risk."]
+    assert checks.run(1, NO_STANDBY) == [AT_RISK]
+
+
+def test_outage_keeps_the_state_of_a_silenced_problem(checks: Checks) -> None:
+    """The reconciler deletes the silence of each kind that has no alert state."""
+    checks.run(3, NO_STANDBY)
+    checks.silence("web/no-standby", minutes=600)
+    checks.run(3, (n1(state="stopped"), n2(**BANNED)))
+    assert "no-standby" in checks.result.alerts
 
 
 def test_end_of_an_outage_does_not_hide_an_older_alert(checks: Checks) -> None:
@@ -234,8 +266,9 @@ def test_alert_has_the_impact_the_start_the_cause_and_one_next_command() -> None
         "A failure of the active node would cause an outage.\n"
         "Since: 2026-11-22 13:00:00 UTC (2 min)\n"
         "Cause: n2 is in standby mode.\n\n"
+        "This step moves the service if Pacemaker prefers n2 to the active node. "
         "If the work on n2 is finished, run as root on that node:\n"
-        "pcs node unstandby"
+        "crm_standby --delete"
     )
 
 

@@ -8,6 +8,7 @@ Modules (each one imports only from those listed after it):
     envelope: The AWS events that carry a report and prove which instance sent it.
     state_item: The layout of a cluster's state in DynamoDB.
     state: A cluster's state: its nodes, their last reports, and its floating IPs.
+    takeovers: The record of when each node last took over.
     history: The entries of a cluster's history.
     address: A floating IP: its definition, the arbiter's decision, and its location in EC2.
     report: The report that a node sends.

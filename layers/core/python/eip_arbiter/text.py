@@ -81,6 +81,11 @@ def format_age(ms: int) -> str:
     return f"{format_duration(ms)} ago"
 
 
+def format_takeover(at_ms: int, now_ms: int) -> str:
+    """Format the age of a takeover, or return `none` if `at_ms` is 0."""
+    return format_age(now_ms - at_ms) if at_ms else "none"
+
+
 def format_time(at_ms: int, pattern: str = "%Y-%m-%d %H:%M:%S UTC") -> str:
     """Format milliseconds since the epoch as a UTC time, using a `strftime` pattern."""
     return datetime.fromtimestamp(at_ms / 1000, UTC).strftime(pattern)

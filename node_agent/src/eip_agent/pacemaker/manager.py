@@ -18,6 +18,7 @@ from eip_agent.cluster import (
     Cluster,
     ClusterError,
     EndMove,
+    Event,
     SetPreference,
     TakeoverChecks,
 )
@@ -113,12 +114,12 @@ class PacemakerManager:
         """Simulate a failure of the active node, starting from the live CIB."""
         return scheduler.would_take_over(read_view(), resource, node, self._scheduler_folder)
 
-    def wait_for_event(self, timeout_seconds: float) -> bool:
-        """Wait for Pacemaker to run the alert agent."""
-        has_alert = bool(select.select([self._alerts], [], [], timeout_seconds)[0])
-        if has_alert:
-            os.read(self._alerts, select.PIPE_BUF)
-        return has_alert
+    def wait_for_event(self, timeout_seconds: float) -> Event | None:
+        """Wait for Pacemaker to run the alert agent, which writes the stopped resources' names."""
+        if not select.select([self._alerts], [], [], timeout_seconds)[0]:
+            return None
+        names = os.read(self._alerts, select.PIPE_BUF).decode(errors="replace").split()
+        return Event(frozenset(name.partition(":")[0] for name in names))  # A clone adds a number.
 
     def check_takeover(self) -> TakeoverChecks:
         """Ask Corosync and the fencer."""

@@ -47,7 +47,8 @@ class Doctor:
 
     def read_messages(self, level: str) -> dict[str, str]:
         findings = json.loads(self.run(as_json=True)[1])["findings"]
-        assert all("Run: " in each["remediation"] for each in findings if each["level"] != "ok")
+        faults = [each for each in findings if each["level"] in ("failure", "warning")]
+        assert all("Run: " in each["remediation"] for each in faults)
         return {each["check"]: each["message"] for each in findings if each["level"] == level}
 
     def _check_cluster(self, _settings: Settings, *arguments: Mapping[str, str]) -> list[Finding]:
@@ -66,8 +67,11 @@ def command(
 def test_exit_status_and_output_follow_the_worst_finding(node: FakeNode, command: Doctor) -> None:
     node.start()
     healthy = (
-        "note     Fallback: the fallback is disabled, so no IP can move while the arbiter is down\n"
+        "note     History: last recorded takeover of eip by this node: none\n"
+        "note     Fallback: the fallback is disabled, so the agent moves no IP while the arbiter "
+        "is down\n"
         "         See FALLBACK. Run: man eip-agent\n"
+        "No obstacle to a failover is known on this node. Only a drill tests a failover.\n"
         "Failures: 0, warnings: 0, passed: 7.\n"
     )
     wait_until(lambda: command.run() == (0, healthy), "it passes")

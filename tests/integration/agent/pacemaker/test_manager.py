@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 
 import pytest
-from eip_agent.cluster import Cluster, ClusterError, PublishInstanceId
+from eip_agent.cluster import Cluster, ClusterError, Event, PublishInstanceId
 from eip_agent.config import Settings
 from eip_agent.pacemaker import corosync
 from eip_agent.pacemaker.manager import ALERT_PIPE, PacemakerManager
@@ -143,4 +143,4 @@ def test_burst_of_alerts_is_one_event(manager: PacemakerManager, tmp_path: Path)
         pipe = os.open(tmp_path / ALERT_PIPE, os.O_WRONLY | os.O_NONBLOCK)
         os.write(pipe, b"\n")
         os.close(pipe)
-    assert [manager.wait_for_event(0), manager.wait_for_event(0)] == [True, False]
+    assert [manager.wait_for_event(0), manager.wait_for_event(0)] == [Event(), None]

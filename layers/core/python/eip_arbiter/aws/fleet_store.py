@@ -21,6 +21,7 @@ from eip_contract.history import HistoryEntry
 from eip_contract.records import from_map, to_map
 from eip_contract.report import SchemaVersionError
 from eip_contract.state_item import STATE_SORT_KEY, cluster_partition_key, decode_state
+from eip_contract.takeovers import CHECK_SORT_KEY
 from eip_contract.validation import PARSE_ERRORS
 
 from eip_arbiter.aws.dynamodb import Expression, Table, decode_item, translate_errors
@@ -29,8 +30,6 @@ from eip_arbiter.health.checker import ClusterRecord
 from eip_arbiter.health.models import CheckResult, DryRuns
 from eip_arbiter.ports import StoreError
 
-CHECK_SORT_KEY = "check"
-"""The sort key of the check item."""
 SILENCE_PREFIX = "silence "
 """The prefix of the check item's attributes that hold silences. The silence's key follows it."""
 MAX_IDS_PER_ITEM = 4_000

@@ -40,6 +40,7 @@ from eip_arbiter.text import (
     format_age,
     format_deadline,
     format_duration,
+    format_takeover,
     format_time,
 )
 
@@ -60,9 +61,13 @@ MAX_OVERVIEW_CLUSTERS = 500
 table would be too long to read."""
 HISTORY_ENTRIES_PER_PAGE = 10
 
-ADDRESS_COLUMNS = ("Floating IP", "Active node", "Serving")
+ADDRESS_COLUMNS = ("Floating IP", "Active node", "Serving", "Last takeover")
 OVERVIEW_COLUMNS = ("State", "Cluster", *ADDRESS_COLUMNS, "Most important problem")
 NODE_COLUMNS = ("Node", "Role", "Service", "Pacemaker", "Last report", "Zone", "Instance", "Agent")
+_LEGEND = (
+    '"ok" means that the service runs, and that no obstacle to a failover is known. '
+    '"Last takeover" shows when each standby node last got the IP and ran the service.'
+)
 
 SEVERITY_CLASSES = {CRITICAL: "bad", WARNING: "warn", INFO: "dim", None: "good"}
 """The CSS color class of each severity. None means that there is no problem."""
@@ -145,6 +150,7 @@ class Dashboard:
         if listed:
             rows = (row for each in listed for row in _list_overview_rows(each, widget_arn, now_ms))
             yield render_table(OVERVIEW_COLUMNS, rows, "clusters")
+            yield element("p", _LEGEND, class_="dim")
         else:
             yield element("p", "A cluster appears within a minute of its first report.")
         if omitted := total - len(listed):
@@ -261,7 +267,7 @@ def _list_overview_rows(cluster: ClusterHealth, widget_arn: str, now_ms: int) ->
     Only the first row shows the cluster's state, name and most important problem.
     """
     link = render_link(cluster.cluster_id, cluster.cluster_id, widget_arn)
-    first, *others = [*map(_list_address_cells, cluster.addresses)] or [["", "", ""]]
+    first, *others = [*map(_list_address_cells, cluster.addresses)] or [[""] * len(ADDRESS_COLUMNS)]
     return [
         [_render_cluster_state(cluster), link, *first, _summarize_problems(cluster, now_ms)],
         *(["", "", *cells, ""] for cells in others),
@@ -287,15 +293,24 @@ def _list_address_cells(health: AddressHealth) -> list[str]:
     ip = address.ip if address.resource == DEFAULT_RESOURCE else address.label
     verdict = health.availability.verdict
     serving = element("span", verdict, class_=SERVING_CLASSES[verdict])
-    return [ip, element("div", node.name if node else "none", class_="node"), serving]
+    now_ms = health.context.now_ms
+    takeovers = (
+        element(
+            "div",
+            f"{each.name}: ",
+            format_takeover(health.takeovers.get(each.instance_id, 0), now_ms),
+        )
+        for each in readiness.list_standby_nodes(health.context)
+    )
+    active = element("div", node.name if node else "none", class_="node")
+    return [ip, active, serving, element("div", *takeovers, class_="node")]
 
 
 def _list_node_rows(cluster: ClusterHealth) -> Iterator[list[str]]:
     """Yield the cells of `NODE_COLUMNS` for each member of a cluster that has a floating IP."""
     # Reachability does not depend on the address, so the context of any address will do.
     context = cluster.addresses[0].context
-    nodes = context.state.verified_nodes.values()
-    for node in sorted(nodes, key=lambda node: (node.name, node.instance_id)):
+    for node in readiness.list_members(context):
         report = node.report
         # The last report of an unreachable node is outdated, so its Pacemaker state is not shown.
         is_reachable = not readiness.unreachable_reason(context, node)

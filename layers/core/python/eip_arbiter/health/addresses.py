@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from functools import cached_property
 
 from eip_contract.report import CLAIMING_STATES, NodeState, ResourceState
@@ -33,16 +34,18 @@ class AddressHealth:
         findings: The results of the last periodic check of the IP in EC2.
         had_outage: Whether an open DOWN alert has reported an outage of this IP.
         is_arbiter_stalled: Whether the reconciler stopped running when the reports stopped.
+        takeovers: When each node last took over the IP, by instance ID.
     """
 
     context: DecisionContext
     findings: Ec2Findings
     had_outage: bool = False
     is_arbiter_stalled: bool = False
+    takeovers: Mapping[str, int] = field(default_factory=dict)
 
     @cached_property
     def readiness(self) -> readiness.Readiness:
-        """Return whether a standby node is ready to take over the IP."""
+        """Return the known obstacles to a failover of the IP."""
         return readiness.check_readiness(self.context, self.findings)
 
     @cached_property
@@ -95,7 +98,7 @@ class AddressHealth:
 
     @property
     def failover(self) -> str:
-        """Return whether a standby node is ready to take over: "yes", "no" or "unknown"."""
+        """Return "yes" if no obstacle to a failover is known, and otherwise "no" or "unknown"."""
         if readiness.lacks_all_reports(self.context) and not self.availability.is_confirmed:
             return "unknown"
         if self.availability.condition in (Condition.DOWN, Condition.INTERRUPTED_ON_PURPOSE):

@@ -22,7 +22,7 @@ _MESSAGES = {
 }
 """The description of each state of a cluster's fallback."""
 _ONLY_WATCHING = "The arbiter only watches, because another resource agent moves the floating IP."
-"""Replaces the description of "none" if a failover does not depend on the arbiter."""
+"""Replaces the description of "ready" and "none" if a failover does not depend on the arbiter."""
 _READY_DURING_OUTAGE = "The fallback is enabled, but it only moves the IP to a running service."
 """Replaces the description of "ready" during an outage, when that would sound like good news."""
 
@@ -50,7 +50,7 @@ class FallbackStatus:
         """Return one or two sentences for operators."""
         is_misleading = self.is_down and self.state == "ready"
         summary = _READY_DURING_OUTAGE if is_misleading else _MESSAGES[self.state]
-        if self.is_only_watching and self.state == "none":
+        if self.is_only_watching and self.state in ("ready", "none"):
             summary = _ONLY_WATCHING
         if self.last_mover is None:
             return summary

@@ -1,4 +1,6 @@
-"""Check whether a standby node is ready to take over one floating IP.
+"""Find the obstacles to a failover of one floating IP.
+
+A node is *ready* if no obstacle is known. No check performs a failover, so that is no proof.
 
 `check_readiness` is the entry point. Some functions take the `Ec2Findings` from the last check of
 EC2 in addition to the context.
@@ -75,10 +77,15 @@ def keep_confirmed_members(state: ClusterState) -> ClusterState:
     return replace(state, membership=replace(state.membership, joining=()))
 
 
+def list_members(context: DecisionContext) -> list[Node]:
+    """Return all cluster members, sorted by name."""
+    nodes = context.state.verified_nodes.values()
+    return sorted(nodes, key=lambda node: (node.name, node.instance_id))
+
+
 def list_standby_nodes(context: DecisionContext) -> list[Node]:
     """Return all cluster members except the IP's holder, sorted by name."""
-    nodes = (node for node in context.state.verified_nodes.values() if node is not context.holder)
-    return sorted(nodes, key=lambda node: (node.name, node.instance_id))
+    return [node for node in list_members(context) if node is not context.holder]
 
 
 def list_terminated_nodes(state: ClusterState) -> list[Node]:
@@ -125,6 +132,23 @@ def describe_fencing(
     ]
 
 
+def describe_missing_quorum(context: DecisionContext) -> list[Fact]:
+    """Return a fact for each reporting node, if none has quorum and that can explain an outage.
+
+    With `no-quorum-policy=ignore`, Pacemaker starts the service anyway. A node that runs the
+    service, or on which it has failed, is therefore left out.
+    """
+    reports = list_witness_reports(context)
+    if any(report.quorate for report in reports):
+        return []
+    return [
+        Fact(Cause.NO_PARTITION_HAS_QUORUM, "has no quorum").about(node.name)
+        for node in list_members(context)
+        if node.report in reports
+        if not context.is_claiming(node) and not get_current_failure(context, node)
+    ]
+
+
 def get_reported_resource(context: DecisionContext, node: Node) -> ResourceReport:
     """Return the status of the IP's resource from the node's last report.
 
@@ -159,7 +183,8 @@ def not_ready_reason(
         text = f"{reason}, and {failed} failed on {node.name}"
         return Fact(Cause.RESOURCE_FAILED_ON_STANDBY_NODE, text, (failed,))
     if dry_run_error and not reason:
-        text = f"cannot get the floating IP: an EC2 dry run failed with {sanitize(dry_run_error)}"
+        code = sanitize(dry_run_error)
+        text = f"cannot get the floating IP from the arbiter: an EC2 dry run failed with {code}"
         return Fact(Cause.DRY_RUN_FAILED, text, (dry_run_error,))
     return reason
 
@@ -288,7 +313,8 @@ def check_readiness(context: DecisionContext, findings: Ec2Findings) -> Readines
         return replace(result, blocking_nodes=tuple(node_reasons))
     checks = check_survivors(context)
     if checks.obstacle:
-        return replace(result, reason=checks.obstacle)
+        verdict = "no" if checks.is_certain else "unknown"
+        return replace(result, verdict=verdict, reason=checks.obstacle)
     # Pacemaker chooses among the nodes without regard to the IP, and the service then stays there.
     successors = [node for node in standbys if _is_successor(context, node)]
     has_ready_successor = any(node in ready for node in successors)
