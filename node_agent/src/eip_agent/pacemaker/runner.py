@@ -17,6 +17,8 @@ _EXIT_DENIED = 4
 _EXIT_DISCONNECTED = 102
 """The exit status of Pacemaker's commands if they cannot connect to its daemons."""
 _MAX_ERROR_LENGTH = 200
+_CIB_LISTING = re.compile(r"^(?=[ 0-9]{4}) *[0-9]+ .*", re.MULTILINE)
+"""A line of the numbered listing of the CIB that `cibadmin` prints with a validation error."""
 
 
 def run(
@@ -58,9 +60,10 @@ def run(
             f"{program}: Pacemaker's ACLs deny access. Run: {acls.GRANT_COMMAND}", is_denied=True
         )
     if result.returncode not in successes:
-        words = (result.stderr or re.sub("<[^>]*>", " ", result.stdout)).split()
+        output = _CIB_LISTING.sub("", result.stderr) or re.sub("<[^>]*>", " ", result.stdout)
+        reason = " ".join(output.split())[:_MAX_ERROR_LENGTH]
         raise ClusterError(
-            f"{program}: exit status {result.returncode}: {' '.join(words)[:_MAX_ERROR_LENGTH]}",
+            f"{program}: exit status {result.returncode}: {reason}",
             is_disconnected=result.returncode == _EXIT_DISCONNECTED,
         )
     return result.stdout or result.stderr  # Older versions of `crmadmin` use the standard error.
