@@ -109,6 +109,22 @@ def test_down_stays_open_if_nodes_boot_without_pacemaker(cluster: Cluster) -> No
     start_pacemaker(cluster)
 
 
+@scenario("web", downtime_seconds=100, down_alerts=1, restarts=1)
+def test_down_opens_if_disabled_prerequisite_prevents_restart(cluster: Cluster) -> None:
+    """With `symmetrical=false`, disabling `prepare` does not stop nginx, but blocks its start."""
+    mailbox = Mailbox(cluster.aws)
+    cluster.run(
+        "pcs resource create prepare ocf:pacemaker:Dummy --disabled"
+        " && pcs constraint order prepare then nginx symmetrical=false"
+    )
+    cluster.wait(lambda: cluster.read_status().get("state") == "at_risk", "the status warns")
+    cluster.service.crash(cluster.active)
+    wait_for_down_email(cluster, mailbox)
+    assert cluster.read_status()["state"] == "down"
+    cluster.run("pcs resource enable prepare")
+    cluster.wait_until_served()
+
+
 @scenario("overlay", downtime_seconds=180, down_alerts=1, **ONE_MOVE)
 def test_down_opens_if_stop_hangs(cluster: Cluster) -> None:
     seconds = Limit.DOWN_ALERT.seconds + MARGIN_SECONDS

@@ -259,6 +259,96 @@ def test_mode_shows_only_what_an_operator_wants(cluster: OfflineCluster, case: s
     assert cluster.read_service().mode is expected
 
 
+def order(first: str, then: str, options: str = "") -> str:
+    return f"<rsc_order id='{first}-{then}' first='{first}' then='{then}' {options}/>"
+
+
+def order_set(options: str = "", set_options: str = "") -> str:
+    members = "<resource_ref id='fs'/><resource_ref id='eip'/>"
+    inner = f"<resource_set id='s' {set_options}>{members}</resource_set>"
+    return f"<rsc_order id='o' {options}>{inner}</rsc_order>"
+
+
+ASYMMETRICAL = "symmetrical='false'"
+AFTER_PROMOTION = "first-action='promote' then-action='start'"
+DEMOTED_DB, DISABLED_DB = database("target-role=Unpromoted"), database("target-role=Stopped")
+PREREQUISITES = {
+    # Each case is the other resources, the constraints, and whether Pacemaker stops `eip`.
+    "order": (DISABLED_FS, order("fs", "eip"), True),
+    "asymmetrical order": (DISABLED_FS, order("fs", "eip", ASYMMETRICAL), False),
+    "optional order": (DISABLED_FS, order("fs", "eip", "kind='Optional'"), False),
+    "serialization": (DISABLED_FS, order("fs", "eip", "kind='Serialize'"), False),
+    "order with the score 0": (DISABLED_FS, order("fs", "eip", "score='0'"), False),
+    "asymmetrical orders of the starts and of the stops": (
+        DISABLED_FS,
+        order("fs", "eip", ASYMMETRICAL)
+        + order("eip", "fs", f"first-action='stop' {ASYMMETRICAL}"),
+        False,
+    ),
+    "set": (DISABLED_FS, order_set(), True),
+    "asymmetrical set": (DISABLED_FS, order_set(ASYMMETRICAL), False),
+    "optional set": (DISABLED_FS, order_set(set_options="kind='Optional'"), False),
+    "set of stops": (DISABLED_FS, order_set(set_options="action='stop'"), False),
+    "asymmetrical order and colocation": (
+        DISABLED_FS,
+        order("fs", "eip", ASYMMETRICAL) + colocate("eip", "fs"),
+        True,
+    ),
+    "unmanaged": (
+        primitive("fs", "target-role=Stopped is-managed=false"),
+        order("fs", "eip"),
+        False,
+    ),
+    "role that cannot apply": (
+        primitive("fs", "target-role=Unpromoted"),
+        order("fs", "eip"),
+        False,
+    ),
+    "promotion of a disabled database": (DISABLED_DB, order("c", "eip", AFTER_PROMOTION), True),
+    "promotion of a demoted database": (DEMOTED_DB, order("c", "eip", AFTER_PROMOTION), True),
+    "start of a demoted database": (DEMOTED_DB, order("c", "eip"), False),
+    "primary of a demoted database": (DEMOTED_DB, colocate("eip", "c", PROMOTED), True),
+    "any instance of a demoted database": (DEMOTED_DB, colocate("eip", "c"), False),
+    "start of a database that cannot be promoted": (
+        DISABLED_FS + database(),
+        colocate("c", "fs", "rsc-role='Promoted'") + order("c", "eip"),
+        False,
+    ),
+}
+
+
+@pytest.mark.parametrize("case", PREREQUISITES)
+def test_service_is_disabled_only_if_pacemaker_stops_it(cluster: OfflineCluster, case: str) -> None:
+    resources, constraints, is_stopped = PREREQUISITES[case]
+    history = started("eip") + (started("fs") * ("'fs'" in resources))
+    history += PRIMARY * ("'db'" in resources)
+    cluster.load(build(EIP + resources, constraints, n1=history, transient={"n1": "master-db=5"}))
+    mode_before_stop = cluster.read_service().mode
+    cluster.settle()
+    service = cluster.read_service()
+    assert bool(service.active_on) is not is_stopped
+    expected = Mode.DISABLED if is_stopped else Mode.MANAGED
+    assert (mode_before_stop, service.mode) == (expected, expected)
+
+
+def test_crash_behind_a_disabled_asymmetrical_prerequisite_is_a_failure(
+    cluster: OfflineCluster,
+) -> None:
+    constraint = APP_AFTER_FS.format(ASYMMETRICAL)
+    cluster.load(build(group(EIP, APP) + DISABLED_FS, constraint, n1=started("eip", "app")))
+    cluster.settle()
+    assert not cluster.would_take_over()
+    cluster.settle("--op-inject=app_monitor_10000@n1=7", transitions=1)
+    instance = cluster.read_service().instances["n1"]
+    assert (instance.state, instance.resource) == ("failed", "app")
+
+
+def test_promotion_score_decides_after_an_asymmetrical_order(cluster: OfflineCluster) -> None:
+    constraint = order("c", "eip", f"{AFTER_PROMOTION} {ASYMMETRICAL}")
+    cluster.load(build(EIP + database(), constraint, n1=started("eip") + PRIMARY, n2=REPLICA))
+    assert cluster.read_service().decided_by_score == {"n1", "n2"}
+
+
 @pytest.mark.parametrize(
     ("app", "history", "expected"),
     [

@@ -49,8 +49,7 @@ class ClusterView:
         self._crm_mon = crm_mon
         self.status = ResourceStatus(crm_mon)
         self.configuration = Configuration(cib, self.status.promotable)
-        disabled = self.status.disabled
-        self._disabled = disabled | self.configuration.find_dependents(disabled)
+        self._disabled = self.configuration.find_disabled(self.status.stopped, self.status.demoted)
         self._probed = find_probed(cib)
         self.movers = find_movers(self.configuration)
         remotes = crm_mon.iterfind("nodes/node[@type='remote']")
