@@ -8,6 +8,7 @@ agent's script confirms it.
 
 from __future__ import annotations
 
+import glob
 import os
 import re
 import xml.etree.ElementTree as ET
@@ -32,6 +33,10 @@ IP_USING_AGENTS = (
 """The agents that can have a floating IP in a parameter, but that never move it in EC2."""
 
 _MAX_SCRIPT_BYTES = 256 * 1024
+_MAX_HELPER_DEPTH = 2
+_LOCAL_FOLDERS = ("/usr/local/bin", "/usr/local/sbin")
+"""These folders are on the `PATH` of Pacemaker, but sudo can remove them from the caller's."""
+_PATH = re.compile(r"[\w./][\w./-]*")
 _COMMENT = re.compile(r"^\s*#.*", re.MULTILINE)
 _ASSOCIATES_ADDRESS = re.compile(r"(?<!dis)associate[-_]?address", re.IGNORECASE)
 """The call as the AWS CLI, boto3 and the Query API spell it."""
@@ -111,7 +116,41 @@ def read_script(definition: ET.Element) -> str:
     """Return an OCF agent's script without comment lines, or "" if there is no readable script."""
     if definition.get("class") != "ocf":
         return ""
-    path = os.path.join(OCF_FOLDER, definition.get("provider", ""), definition.get("type", ""))
+    return _read_code(
+        os.path.join(OCF_FOLDER, definition.get("provider", ""), definition.get("type", ""))
+    )
+
+
+def read_script_and_helpers(definition: ET.Element) -> list[str]:
+    """Return an OCF agent's script, its parameters, and the scripts that these seem to use.
+
+    A helper is any text file that is named by its absolute path, or by its name in the agent's
+    folder, in the OCF libraries or on `PATH`. Compiled helpers are not read.
+    """
+    folders = [
+        os.path.join(OCF_FOLDER, definition.get("provider", "")),
+        *glob.glob(os.path.join(os.path.dirname(OCF_FOLDER), "lib", "*")),
+        *_LOCAL_FOLDERS,
+        *os.get_exec_path(),
+    ]
+    values = (each.get("value", "") for each in definition.iterfind("instance_attributes/nvpair"))
+    texts, paths = [read_script(definition), " ".join(values)], set[str]()
+    for _ in range(_MAX_HELPER_DEPTH):
+        words = {word for text in texts for word in _PATH.findall(text)}
+        names = set(map(os.path.basename, words))
+        found = {os.path.join(folder, name) for folder in folders for name in names}
+        found.update(filter(os.path.isabs, words))
+        # Reading a pipe or a file in /proc, whose size is 0, could block.
+        texts += [
+            _read_code(path)
+            for path in found - paths
+            if os.path.isfile(path) and os.path.getsize(path)
+        ]
+        paths |= found
+    return texts
+
+
+def _read_code(path: str) -> str:
     try:
         with open(path, "rb") as file:
             content = file.read(_MAX_SCRIPT_BYTES)

@@ -214,6 +214,58 @@ def test_marked_agent_that_no_ip_follows_is_refused(cluster: FakeCluster, capsys
     assert_refused(cluster, capsys, "no floating IP follows it")
 
 
+def test_tomcat_with_the_ip_in_a_parameter_gets_only_a_note(
+    cluster: FakeCluster, capsys: Output
+) -> None:
+    options = f"-Djava.rmi.server.hostname={IP}"
+    cluster.start(group(EIP, build_primitive("app", "heartbeat:tomcat", java_opts=options)))
+    assert (cluster.run_setup(), cluster.actions) == (0, [])
+    assert "Note: app has a floating IP in a parameter" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("content", "parameter"),
+    [
+        ('$CLI --region "$region" ec2 \\\n  replace-route --instance-id "$id"', ""),
+        ('"$CLI" ec2 "$action"', ""),
+        ("import boto3", ""),
+        ('curl --aws-sigv4 aws:amz "https://ec2.$region.amazonaws.com/?$query"', ""),
+        ('curl "$endpoint/?Action=AssociateAddress"', ""),
+        ('. "$(dirname "$0")/helper.sh"', ""),
+        ("FOLDER/elsewhere/take-ip start", ""),
+        ('take-ip "$1"', ""),
+        ("FOLDER/elsewhere/wrapper", ""),
+        ('"$OCF_RESKEY_command"', "FOLDER/elsewhere/take-ip"),
+        ('eval "$OCF_RESKEY_command"', ASSOCIATE.strip()),
+    ],
+    ids=[
+        *("CLI in a variable", "action in a variable", "boto3", "endpoint", "Query API"),
+        *("sourced helper", "called helper", "helper on PATH", "helper of a helper"),
+        *("helper in a parameter", "call in a parameter"),
+    ],
+)
+def test_script_that_has_the_ip_in_a_parameter_and_calls_aws_is_refused(
+    cluster: FakeCluster,
+    capsys: Output,
+    script: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    *,
+    content: str,
+    parameter: str,
+) -> None:
+    folder = script.parents[1]
+    (elsewhere := folder / "elsewhere").mkdir()
+    for helper in (script.with_name("helper.sh"), elsewhere / "take-ip"):
+        helper.write_text(ASSOCIATE)
+    (elsewhere / "wrapper").write_text(f"exec {elsewhere}/take-ip")
+    if "FOLDER" not in content + parameter:
+        monkeypatch.setenv("PATH", str(elsewhere), prepend=":")
+    script.write_text(content.replace("FOLDER", str(folder)))
+    command = parameter.replace("FOLDER", str(folder))
+    cluster.start(EIP + build_primitive("mine", "acme:public", address=IP, command=command))
+    assert_refused(cluster, capsys, "mine seems to move")
+
+
 # Other layouts
 
 COMMENT = "<!--# Keep the IP last, für clients & caches.-->"
@@ -258,6 +310,7 @@ def test_service_that_a_remote_node_could_run_is_refused_until_it_is_banned_ther
     assert_refused(cluster, capsys, "on the remote node far")
     run_tool("crm_resource", "--ban", "--resource", "service", "--node", "far")
     assert cluster.run_setup(dry_run=True) == 0
+    assert [each for each in cluster.actions if each.endswith((" eip", " web"))] == []
 
 
 def test_service_on_a_remote_node_is_not_taken_for_stopped(
@@ -297,7 +350,7 @@ def test_schema_without_alerts_is_refused_until_it_is_upgraded(
     cluster.edit(".", **{"validate-with": "pacemaker-2.4"})
     assert_refused(cluster, capsys, "Run: cibadmin --upgrade --force")
     run_tool("cibadmin", "--upgrade", "--force")
-    assert cluster.run_setup() == 0
+    assert (cluster.run_setup(), cluster.actions) == (0, [])
 
 
 def test_failed_probe_of_ipaddr2_names_the_interface_and_not_the_aws_cli(

@@ -456,6 +456,9 @@ def test_swap_is_refused_on_a_standby_node(cluster: FakeCluster, leave: bool) ->
     cluster.node = "n2"
     assert cluster.run_setup(leave=leave) == EXIT_OTHER_NODE
     assert cluster.changes == []
+    for cluster.node in ("n1", "n2"):
+        assert cluster.run_setup(leave=leave) == 0
+    assert cluster.actions == []
 
 
 PROMOTION_SET = """<rsc_order id="order">
@@ -475,6 +478,15 @@ def test_dummy_after_a_promotion_requires_its_option(
     assert_refused(cluster, capsys, "--allow-dummy")
     assert cluster.run_setup(allow_dummy=True) == 0
     assert cluster.get_values("clone/meta_attributes") == {"promotable": "true"}
+    assert cluster.actions == []
+
+
+def test_dummy_after_asymmetrical_orders_requires_its_option(
+    cluster: FakeCluster, capsys: Output
+) -> None:
+    orders = start_after_promotion("web") + '<rsc_order id="last" first="web" then="eip"/>'
+    cluster.start(DATABASE + WEB + EIP, orders.replace("/>", ' symmetrical="false"/>'))
+    assert_refused(cluster, capsys, "--allow-dummy")
 
 
 def test_ipaddr2_after_a_promotion_requires_no_option(cluster: FakeCluster) -> None:

@@ -17,7 +17,12 @@ from eip_agent.pacemaker.setup.definitions import find_primitives, is_replacemen
 
 _FIRST_SCHEMA_WITH_ALERTS = [2, 5]
 _AWS_AGENTS = ("awsvip", "aws-vpc-route53", *movers.STOCK_AGENTS)
-_AWS_CALL = re.compile(r"\bboto3\b|\baws(?:cli)?\b.*\b(?:ec2|route53)\s+[a-z]+-", re.IGNORECASE)
+_AWS_CALL = re.compile(
+    r"\bboto(?:3|core)?\b|\b(?:ec2|route53)\s+(?:[a-z]+-|\"?\$)|\bec2\.\S*(?:amazonaws|api\.aws)"
+    r"|associate[-_]?address|replace[-_]?route\b|assign[-_]?private[-_]?ip",
+    re.IGNORECASE,
+)
+"""The Python SDK, a command of the AWS CLI, EC2's endpoint, or an API call that moves an IP."""
 _DISK_AGENTS = ("drbd",)
 """The promotable agents to which clients do not connect. An unpromoted disk cannot be written."""
 _ADDRESS_AGENTS = ("IPaddr", "IPaddr2", "IPv6addr", "IPsrcaddr", "Route", "SendArp", *_AWS_AGENTS)
@@ -59,7 +64,8 @@ def find_replaceable(view: ClusterView, cluster: Cluster, ips: Mapping[str, str]
         if name not in cluster.services[followed].all_parts:
             raise SetupError(
                 f"{name} moves {ip}, but can run on another node than {followed}, which that IP "
-                f"follows. Colocate the two resources, or make the IP follow {name}."
+                f"follows. To make the IP follow {name}, run `eip-arbiter join` with "
+                f"--address {ip} --resource {name}."
             )
         found.append(name)
     return list(dict.fromkeys(found))
@@ -92,28 +98,47 @@ def check_marks(view: ClusterView, followed: Collection[str]) -> None:
 def find_unknown_movers(view: ClusterView, cluster: Cluster, ips: Collection[str]) -> list[str]:
     """Return the primitives that seem to move one of the IPs, but that are not known to.
 
-    The CIB does not show what an agent does, so this is a guess from its parameters, its name and,
-    for a part of a service, its script.
+    The CIB does not show what an agent does, so this is a guess from its parameters, its name and
+    its script.
     """
     primitives = find_primitives(view.configuration.cib)
     parts = {part for service in cluster.services.values() for part in service.all_parts}
     ours = [primitives[name] for name, named in view.movers.items() if named.intersection(ips)]
     addresses = {*ips, *(value for each in ours for value in _list_values(each, "allocation_id"))}
     private_ips = {value for each in ours for value in _list_values(each, "private_ip_address")}
+    ip_users = find_ip_users(view, ips)
     found = []
-    for name, primitive in primitives.items():
+    for name, definition in _list_unknown_agents(view):
+        # EC2 moves an Elastic IP together with its private IP.
+        targets = private_ips if definition.get("type") == "awsvip" else addresses
+        if (name not in ip_users and _seems_to_move(definition, targets)) or (
+            name in parts and movers.associates_address(definition)
+        ):
+            found.append(name)
+    return found
+
+
+def find_ip_users(view: ClusterView, ips: Collection[str]) -> list[str]:
+    """Return the primitives that have one of the IPs in a parameter, but no sign of an AWS call."""
+    return [
+        name
+        for name, definition in _list_unknown_agents(view)
+        if _seems_to_move(definition, set(ips))
+        and not _SUGGESTIVE_TYPE.search(definition.get("type", ""))
+        and movers.read_script(definition)
+        and not any(map(_AWS_CALL.search, movers.read_script_and_helpers(definition)))
+    ]
+
+
+def _list_unknown_agents(view: ClusterView) -> Iterator[tuple[str, ET.Element]]:
+    """Yield each primitive that is neither a mover nor exempt, merged with its template."""
+    for name, primitive in find_primitives(view.configuration.cib).items():
         source = view.configuration.get_definition(primitive)
         definition = ET.Element("primitive", source.attrib)
         definition.extend([*primitive, *source])
         is_exempt = set(_list_values(definition, MOVES_IP_ATTRIBUTE)).intersection(FALSE_VALUES)
-        # EC2 moves an Elastic IP together with its private IP.
-        targets = private_ips if definition.get("type") == "awsvip" else addresses
-        is_suspect = _seems_to_move(definition, targets) or (
-            name in parts and movers.associates_address(definition)
-        )
-        if is_suspect and name not in view.movers and not is_exempt:
-            found.append(name)
-    return found
+        if name not in view.movers and not is_exempt:
+            yield name, definition
 
 
 def _list_values(primitive: ET.Element, name: str) -> list[str]:
@@ -191,7 +216,8 @@ def check_no_remote_host(remote_hosts: Mapping[str, str]) -> None:
     for name, node in remote_hosts.items():
         raise SetupError(
             f"Pacemaker could run {name} on the remote node {node}, where the IP cannot follow it. "
-            f"If {name} need not run there, ban it from that node with a location constraint."
+            f"If {name} is not running there and never needs to, ban it from that node with a "
+            "location constraint."
         )
 
 

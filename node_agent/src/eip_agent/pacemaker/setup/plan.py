@@ -71,6 +71,11 @@ def plan_setup(
         checks.check_schema(cib)
     checks.check_marks(view, cluster.services)
     checks.check_no_unknown_mover(view, cluster, set(ips.values()))
+    plan.notes += [
+        f"Note: {name} has a floating IP in a parameter. Setup found no call to AWS in its script, "
+        "and assumes that it does not move the IP."
+        for name in checks.find_ip_users(view, set(ips.values()))
+    ]
     movers = checks.find_replaceable(view, cluster, ips)
     for name in movers:
         checks.check_convertible(cib, primitives[name])
@@ -88,8 +93,7 @@ def plan_setup(
     _warn_about_agents(plan, view, cluster, movers)
     plan.warnings += [
         f"The service of {name} consists only of the IP's own resources, so the status is ok even "
-        "if your application is down. To include the application, put it in the same group, or "
-        "colocate the two with the score INFINITY."
+        "if your application is down."
         for name in cluster.services
         if checks.has_only_ip_resources(view, cluster, name)
     ]
