@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import re
+import shlex
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -163,6 +164,16 @@ def test_probe_measures_the_gap_that_the_client_sees(cluster: Cluster) -> None:
     cluster.wait_until_served(cluster.standby)
     probe_gap = json.loads(process.stdout)["probe"]["longest_gap_seconds"]
     assert cluster.measure_gaps() == [pytest.approx(probe_gap, abs=0.5)]
+
+
+@scenario("web", downtime_seconds=44, moves=2, restarts=2)
+def test_printed_command_moves_the_service_back(cluster: Cluster) -> None:
+    with ThreadPoolExecutor(1, initializer=cluster.client.network.enter) as client_network:
+        process = client_network.submit(cluster.request_move, f"--probe={PORT}", "--json").result()
+    cluster.wait_until_served(cluster.standby)
+    _, *arguments = shlex.split(json.loads(process.stdout)["probe"]["undo_command"])
+    assert cluster.run_cli(*arguments, "--yes").returncode == 0
+    cluster.wait_until_served(cluster.active)
 
 
 @scenario("web", "two-ips", downtime_seconds=22, **ONE_MOVE)

@@ -17,11 +17,18 @@ from collections.abc import Collection
 from eip_agent.pacemaker.cib import TRUE_VALUES, get_property
 
 GRANT_COMMAND = (
-    "pcs acl role create eip-agent-role read xpath /cib write xpath /cib/configuration/constraints "
-    "write xpath /cib/configuration/nodes write xpath /cib/status "
-    "&& pcs acl user create eip-agent eip-agent-role"
+    "cibadmin --modify --scope configuration --xml-text '<configuration><acls>"
+    '<acl_role id="eip-agent-role">'
+    '<acl_permission id="eip-agent-acl-cib" kind="read" xpath="/cib"/>'
+    '<acl_permission id="eip-agent-acl-constraints" kind="write" '
+    'xpath="/cib/configuration/constraints"/>'
+    '<acl_permission id="eip-agent-acl-nodes" kind="write" xpath="/cib/configuration/nodes"/>'
+    '<acl_permission id="eip-agent-acl-status" kind="write" xpath="/cib/status"/>'
+    "</acl_role>"
+    '<acl_target id="eip-agent"><role id="eip-agent-role"/></acl_target>'
+    "</acls></configuration>'"
 )
-"""The command that gives the agent's user the access that it needs."""
+"""The command that gives the agent's user the access that it needs. It keeps all other ACLs."""
 
 _EXEMPT_USERS = ("root", "hacluster")
 _SECTIONS = ("crm_config", "nodes", "resources", "constraints")

@@ -137,5 +137,6 @@ def _warn_about_stickiness(plan: Plan, configuration: Configuration, cluster: Cl
         if sum(scores) <= 0:
             plan.warnings.append(
                 f"The {STICKINESS} of {anchor} is not positive, so the service can return to its "
-                "previous node after `pcs resource move`. Set a stickiness of at least 1."
+                f"previous node after a manual move. Run: crm_resource --resource {anchor} --meta "
+                f"--set-parameter {STICKINESS} --parameter-value 1"
             )
