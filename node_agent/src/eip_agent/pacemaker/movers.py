@@ -12,6 +12,7 @@ import glob
 import os
 import re
 import xml.etree.ElementTree as ET
+from collections.abc import Iterable
 
 from eip_agent.pacemaker.cib import TRUE_VALUES, Configuration
 
@@ -37,6 +38,7 @@ _MAX_HELPER_DEPTH = 2
 _LOCAL_FOLDERS = ("/usr/local/bin", "/usr/local/sbin")
 """These folders are on the `PATH` of Pacemaker, but sudo can remove them from the caller's."""
 _PATH = re.compile(r"[\w./][\w./-]*")
+_IMPORT = re.compile(r"^\s*(?:import|from) (\w+)", re.MULTILINE)
 _COMMENT = re.compile(r"^\s*#.*", re.MULTILINE)
 _ASSOCIATES_ADDRESS = re.compile(r"(?<!dis)associate[-_]?address", re.IGNORECASE)
 """The call as the AWS CLI, boto3 and the Query API spell it."""
@@ -124,8 +126,7 @@ def read_script(definition: ET.Element) -> str:
 def read_script_and_helpers(definition: ET.Element) -> list[str]:
     """Return an OCF agent's script, its parameters, and the scripts that these seem to use.
 
-    A helper is any text file that is named by its absolute path, or by its name in the agent's
-    folder, in the OCF libraries or on `PATH`. Compiled helpers are not read.
+    Compiled helpers are not read.
     """
     folders = [
         os.path.join(OCF_FOLDER, definition.get("provider", "")),
@@ -136,18 +137,24 @@ def read_script_and_helpers(definition: ET.Element) -> list[str]:
     values = (each.get("value", "") for each in definition.iterfind("instance_attributes/nvpair"))
     texts, paths = [read_script(definition), " ".join(values)], set[str]()
     for _ in range(_MAX_HELPER_DEPTH):
-        words = {word for text in texts for word in _PATH.findall(text)}
-        names = set(map(os.path.basename, words))
-        found = {os.path.join(folder, name) for folder in folders for name in names}
-        found.update(filter(os.path.isabs, words))
-        # Reading a pipe or a file in /proc, whose size is 0, could block.
-        texts += [
-            _read_code(path)
-            for path in found - paths
-            if os.path.isfile(path) and os.path.getsize(path)
-        ]
+        found = _find_named_files("\n".join(texts), folders)
+        texts += map(_read_code, found - paths)
         paths |= found
     return texts
+
+
+def _find_named_files(text: str, folders: Iterable[str]) -> set[str]:
+    """Return the files that a script names by their path, or by their name in one of `folders`."""
+    words = set(_PATH.findall(text))
+    paths = set(filter(os.path.isabs, words))
+    # A path such as `$BIN/move` can be in any folder that the script names.
+    last_components = {os.path.basename(word) for word in words if "/" in word}
+    named_folders = list(filter(os.path.isdir, paths))
+    paths.update(os.path.join(each, name) for each in named_folders for name in last_components)
+    names = {*map(os.path.basename, words), *(f"{each}.py" for each in _IMPORT.findall(text))}
+    paths.update(os.path.join(folder, name) for folder in folders for name in names)
+    # Reading a pipe or a file in /proc, whose size is 0, could block.
+    return {path for path in paths if os.path.isfile(path) and os.path.getsize(path)}
 
 
 def _read_code(path: str) -> str:

@@ -234,13 +234,16 @@ def test_tomcat_with_the_ip_in_a_parameter_gets_only_a_note(
         ('. "$(dirname "$0")/helper.sh"', ""),
         ("FOLDER/elsewhere/take-ip start", ""),
         ('take-ip "$1"', ""),
+        ('BIN=FOLDER/elsewhere\n"${BIN}/take-ip"', ""),
+        ("import cloud", ""),
         ("FOLDER/elsewhere/wrapper", ""),
         ('"$OCF_RESKEY_command"', "FOLDER/elsewhere/take-ip"),
         ('eval "$OCF_RESKEY_command"', ASSOCIATE.strip()),
     ],
     ids=[
         *("CLI in a variable", "action in a variable", "boto3", "endpoint", "Query API"),
-        *("sourced helper", "called helper", "helper on PATH", "helper of a helper"),
+        *("sourced helper", "called helper", "helper on PATH"),
+        *("folder in a variable", "Python module", "helper of a helper"),
         *("helper in a parameter", "call in a parameter"),
     ],
 )
@@ -257,6 +260,7 @@ def test_script_that_has_the_ip_in_a_parameter_and_calls_aws_is_refused(
     (elsewhere := folder / "elsewhere").mkdir()
     for helper in (script.with_name("helper.sh"), elsewhere / "take-ip"):
         helper.write_text(ASSOCIATE)
+    script.with_name("cloud.py").write_text("import boto3")
     (elsewhere / "wrapper").write_text(f"exec {elsewhere}/take-ip")
     if "FOLDER" not in content + parameter:
         monkeypatch.setenv("PATH", str(elsewhere), prepend=":")
