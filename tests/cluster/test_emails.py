@@ -129,3 +129,8 @@ def test_email_suggests_join_only_after_the_replacement_is_in_corosync(cluster: 
     cluster.machines.start(node)
     email = wait_for_email(cluster, mailbox, "has not joined the arbiter")
     assert email.commands[0].startswith(f"eip-arbiter join {CLUSTER_ID} --node INSTANCE_ID ")
+
+    command = email.commands[0].replace("INSTANCE_ID", cluster.world.nodes[node].instance_id)
+    assert cluster.run_cli(*command.split()[1:], "--yes").returncode == 0
+    cluster.start_agent(node)  # The node has kept its disk, so the agent is installed already.
+    wait_for_email(cluster, mailbox, "is ok again")

@@ -148,7 +148,7 @@ class TestQueries:
         assert run("--json", "history", web.id).response["entries"][0]["rule"]
 
     def test_doctor_names_the_node_that_could_take_over(self, run: Run, web: Cluster) -> None:
-        assert f"No obstacle to a move of {web.public_ip}" in run("doctor", web.id).out
+        assert f"no known obstacle to taking over {web.public_ip}" in run("doctor", web.id).out
 
     def test_doctor_exits_with_1_before_setup(self, run: Run, cluster: Cluster) -> None:
         missing = {"eip": ResourceReport(ResourceState.STOPPED, 0, is_missing=True)}
