@@ -99,7 +99,7 @@ def test_down_is_updated_when_fencing_fails(cluster: Cluster) -> None:
     cluster.power_off(cluster.active)
     wait_for_email(cluster, mailbox, f"is fencing {cluster.active}")
     email = wait_for_email(cluster, mailbox, f"failed to fence {cluster.active}")
-    assert cluster.active in cluster.run(email.commands[0], cluster.standby)
+    assert f"{cluster.active} failed" in cluster.run(email.commands[0], cluster.standby)
     cluster.restore_aws()
     cluster.wait_until_served(cluster.standby)
 

@@ -180,6 +180,7 @@ def expect_doctors_to_pass_in_trial(cluster: Cluster) -> None:
 
 @scenario("overlay", migrates_from="aws-vpc-move-ip")
 def test_doctors_pass_in_a_trial_with_an_overlay_ip(cluster: Cluster) -> None:
+    cluster.world.add_internet_route(has_ipv6=True)
     join_without_setup(cluster)
     cluster.wait(lambda: cluster.read_status().get("state") == "not_set_up", "the agents report")
     expect_doctors_to_pass_in_trial(cluster)

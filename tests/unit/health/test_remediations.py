@@ -44,7 +44,7 @@ CASES = {
     "fencing": (assess(DEAD_N1, n2(**LOST_N1, **FAILED, fencing={"n1": "pending"})), STATUS),
     "failed fencing": (
         assess(DEAD_N1, n2(**LOST_N1, **FAILED, fencing={"n1": "failed"})),
-        "stonith_admin --history '*'",
+        "stonith_admin --history '*' --verbose",
     ),
     "no quorum": (
         assess(DEAD_N1, n2(**LOST_N1, quorate=False, fencing={"n1": "required"})),
