@@ -28,6 +28,7 @@ _SIMULATE = (
     f"--xml-file={_FILE}",
     f"--save-output={_FILE}",
 )
+_INJECT = ("crm_simulate", f"--xml-file={_FILE}", f"--save-input={_FILE}")
 _MAX_TRANSITIONS = 6
 """A cluster that needs more transitions than this keeps moving its resources."""
 
@@ -99,6 +100,8 @@ def settle(cib: str, *events: str) -> State:
         try:
             cib, output = run_tool(cib, *_SIMULATE, *events)
         except ToolError:  # The scheduler has produced a transition that cannot finish.
+            # The failed run has saved nothing, so the events would be lost.
+            cib = run_tool(cib, *_INJECT, *events).cib if events else cib
             break
         result = parse(output)
         places = frozenset(

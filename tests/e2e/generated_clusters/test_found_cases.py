@@ -9,6 +9,7 @@ from tests.e2e.generated_clusters.properties import (
     Property,
     check_disabled_service,
     check_no_false_outage,
+    check_outage,
     check_switchover,
 )
 from tests.e2e.generated_clusters.runs import check_cluster
@@ -25,6 +26,24 @@ CASES: dict[str, tuple[Property, Facts]] = {
             "order app-clone:promote ip",
             "colocate APP license-clone INFINITY",
             "colocate ip app-clone:Promoted INFINITY",
+        ),
+    ),
+    "transition after the application's failure cannot finish": (
+        check_outage,
+        (
+            "promotable app",
+            "colocate APP files INFINITY",
+            "order app-clone:promote ip",
+            "order files APP",
+            "colocate ip app-clone:Promoted INFINITY",
+            "primitive ip",
+            "promotable disk",
+            "colocate files disk-clone:Promoted INFINITY",
+            "primitive files",
+            "node n3",
+            "locate IP n3 INFINITY",
+            "locate IP n2 50",
+            "patching maintenance standby-node",
         ),
     ),
     "clone is confined to one node by a volume": (
