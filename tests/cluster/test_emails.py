@@ -10,6 +10,7 @@ import signal
 from tests.cluster.harness.cluster import Cluster
 from tests.cluster.harness.scenario import ONE_MOVE, scenario
 from tests.cluster.test_alerts import observe_with_reconciler
+from tests.cluster.test_migration import join
 from tests.cluster.test_partitions import merge, partition_until_cluster_reacts
 from tools.lab.deployment import CLUSTER_ID
 from tools.lab.mailbox import Email, Mailbox
@@ -116,8 +117,11 @@ def test_email_explains_a_failover_by_the_fallback(cluster: Cluster) -> None:
     assert "the arbiter did not move the IP in time" in email.text
 
 
-@scenario("web")
+@scenario("web", migrates_from="awseip")
 def test_email_suggests_join_only_after_the_replacement_is_in_corosync(cluster: Cluster) -> None:
+    join(cluster)
+    cluster.run_setup(cluster.active)
+    cluster.wait_until_ready()
     mailbox, node = Mailbox(cluster.aws), cluster.standby
     cluster.stop_corosync(node)
     cluster.kill_agent(node, signal.SIGTERM)
@@ -130,7 +134,11 @@ def test_email_suggests_join_only_after_the_replacement_is_in_corosync(cluster: 
     email = wait_for_email(cluster, mailbox, "has not joined the arbiter")
     assert email.commands[0].startswith(f"eip-arbiter join {CLUSTER_ID} --node INSTANCE_ID ")
 
-    command = email.commands[0].replace("INSTANCE_ID", cluster.world.nodes[node].instance_id)
+    instance_id = cluster.world.nodes[node].instance_id
+    cluster.aws.client("ec2", "lab").associate_iam_instance_profile(
+        InstanceId=instance_id, IamInstanceProfile={"Name": f"profile-of-{cluster.world.role}"}
+    )
+    command = email.commands[0].replace("INSTANCE_ID", instance_id)
     assert cluster.run_cli(*command.split()[1:], "--yes").returncode == 0
     cluster.start_agent(node)  # The node has kept its disk, so the agent is installed already.
     wait_for_email(cluster, mailbox, "is ok again")

@@ -170,6 +170,7 @@ def test_documented_commands_add_ipv6_force_a_failover_and_leave(cluster: Cluste
 
 def expect_doctors_to_pass_in_trial(cluster: Cluster) -> None:
     cluster.wait(lambda: not cluster.run_cli("doctor", CLUSTER_ID).returncode, "doctor passes")
+    cluster.observe(10)  # The agent's first read of the table fails until the node has registered.
     outputs = [cluster.run_cli(command, CLUSTER_ID).stdout for command in ("status", "doctor")]
     outputs += [cluster.run("eip-agent doctor", node) for node in cluster.nodes]
     for output in outputs:

@@ -20,7 +20,8 @@ from tools.lab.emulator.cloud import AwsEmulator
 
 def build_healthy_result(cluster: Cluster) -> CheckResult:
     seen_tags = (f"{cluster.public_ip} eip-arbiter:resource",)
-    return CheckResult(seen_tags=seen_tags, assignments={"eip": Assignment(1, "n1")})
+    assignment = Assignment(1, "n1", cluster.instance("n1"))
+    return CheckResult(seen_tags=seen_tags, assignments={"eip": assignment})
 
 
 class TestDeployedFunction:

@@ -201,7 +201,9 @@ CHECK_ITEM: dict[str, Any] = {
                 "repairs": ["cleanup"],
             }
         },
-        "assignments": {"eip": {"term": 6, "node_name": "n2", "moved_at_ms": 4_000}},
+        "assignments": {
+            "eip": {"term": 6, "node_name": "n2", "instance_id": "i-2", "moved_at_ms": 4_000}
+        },
         "takeovers": {"eip": {"i-1": 4_000}},
         "unsent_events": [{"detail_type": "Problem Opened", "detail": {"cluster_id": "web"}}],
         "unsent_emails": [{"detail_type": "Problem Opened", "detail": {"cluster_id": "web"}}],

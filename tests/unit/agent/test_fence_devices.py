@@ -62,10 +62,12 @@ def test_host_map_is_compared_with_the_published_id(host_map: str, code: CheckCo
     assert check(device, published="") == (PASSED if code == WRONG else code)
 
 
-def test_wrong_device_is_found_next_to_a_right_one_unless_it_is_disabled() -> None:
+def test_wrong_device_is_found_next_to_a_right_one_unless_it_is_unused() -> None:
     devices = build_device("a", pcmk_host_map=f"n1:{OWN}")
     devices += build_device("b", pcmk_host_map=f"n1:{OTHER}")
     assert (check(devices, "ab"), check(devices, "a")) == (WRONG, PASSED)
+    assert check(devices, "ab", levels=("a",)) == PASSED
+    assert check(devices, "ab", levels=("a", "b")) == WRONG
 
 
 def test_host_map_of_a_template_counts() -> None:

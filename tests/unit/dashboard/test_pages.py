@@ -142,7 +142,7 @@ def test_overview_starts_with_totals_and_lists_worst_clusters_first() -> None:
     assert len(table) == 300
     assert table[0][:5] == ["DOWN", "mail", "203.0.113.169", "n1", "no"]
     assert table[0][6].startswith("DOWN: no node is serving mail")
-    assert table[5] == ["ok", "api-01", "203.0.113.206", "n1", "yes", ""]
+    assert table[5] == ["ok", "api-01", "203.0.113.206", "n1", "yes", "n2: none", ""]
 
 
 def test_silenced_problem_is_marked_on_both_pages() -> None:

@@ -9,7 +9,7 @@ import pytest
 from eip_arbiter.api.queries import format_summary
 from eip_arbiter.aws.fleet_store import encode_check_result
 from eip_arbiter.health.checker import ClusterHealth
-from eip_arbiter.health.models import CheckResult
+from eip_arbiter.health.models import Assignment, CheckResult
 from eip_arbiter.reconciler.alerts import update_assignments, update_takeovers
 from eip_contract.address import Phase
 from eip_contract.state import Node
@@ -88,12 +88,18 @@ def test_unfinished_move_is_no_takeover(checks: Checks) -> None:
     assert checks.result.takeovers == {"eip": {N2: MOVED_AT_MS}}
 
 
-@pytest.mark.parametrize("rule", ["drift", "fallback"])
-def test_repair_of_drift_is_no_takeover(checks: Checks, rule: str) -> None:
+@pytest.mark.parametrize("rule", ["drift", "fallback", "resource-stopped"])
+def test_new_grant_to_the_same_node_is_no_takeover(checks: Checks, rule: str) -> None:
     checks.run(ON_N1, N1, 1)
     for _ in range(2):
         checks.run(ON_N1, N1, 2, rule=rule)
         assert checks.result.takeovers == {}
+
+
+def test_assignment_that_version_0_6_0_has_stored_is_no_takeover(checks: Checks) -> None:
+    checks.result = CheckResult(assignments={"eip": Assignment(5, "n1")})
+    checks.run(ON_N1, N1, 5)
+    assert checks.result.takeovers == {}
 
 
 def test_failover_by_the_fallback_is_a_takeover(checks: Checks) -> None:

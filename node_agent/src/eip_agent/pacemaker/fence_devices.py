@@ -53,10 +53,11 @@ def check_devices(
         failed: The result of `list_failed_devices` for this node.
     """
     devices = {each for each in registered if _is_device_for(configuration, each, peer)}
-    if any(has_wrong_instance(configuration, device, peer) for device in devices):
-        return CheckCode.WRONG_INSTANCE
     # Pacemaker needs every device of one level. Without levels, any one device is enough.
     levels = _list_levels(configuration.cib, peer) or [{device} for device in devices]
+    used = devices & set().union(*levels)
+    if any(has_wrong_instance(configuration, device, peer) for device in used):
+        return CheckCode.WRONG_INSTANCE
     usable = [level for level in levels if level <= devices]
     if not usable:
         return CheckCode.NO_FENCE_DEVICE

@@ -228,6 +228,8 @@ def test_tomcat_with_the_ip_in_a_parameter_gets_only_a_note(
     [
         ('$CLI --region "$region" ec2 \\\n  replace-route --instance-id "$id"', ""),
         ('"$CLI" ec2 "$action"', ""),
+        ('aws lambda invoke --function-name move-ip "$out"', ""),
+        ('aws-ec2-assign-elastic-ip --valid-ips "$address"', ""),
         ("import boto3", ""),
         ('curl --aws-sigv4 aws:amz "https://ec2.$region.amazonaws.com/?$query"', ""),
         ('curl "$endpoint/?Action=AssociateAddress"', ""),
@@ -241,7 +243,8 @@ def test_tomcat_with_the_ip_in_a_parameter_gets_only_a_note(
         ('eval "$OCF_RESKEY_command"', ASSOCIATE.strip()),
     ],
     ids=[
-        *("CLI in a variable", "action in a variable", "boto3", "endpoint", "Query API"),
+        *("CLI in a variable", "action in a variable", "other AWS service", "AWS tool"),
+        *("boto3", "endpoint", "Query API"),
         *("sourced helper", "called helper", "helper on PATH"),
         *("folder in a variable", "Python module", "helper of a helper"),
         *("helper in a parameter", "call in a parameter"),

@@ -23,6 +23,8 @@ _AWS_CALL = re.compile(
     re.IGNORECASE,
 )
 """The Python SDK, a command of the AWS CLI, EC2's endpoint, or an API call that moves an IP."""
+_AWS_PROGRAM = re.compile(r"\baws(?: +[-a-z$\"]|-\w)")
+"""Any use of the AWS CLI or of a tool that is named after it, which could move an IP indirectly."""
 _DISK_AGENTS = ("drbd",)
 """The promotable agents to which clients do not connect. An unpromoted disk cannot be written."""
 _ADDRESS_AGENTS = ("IPaddr", "IPaddr2", "IPv6addr", "IPsrcaddr", "Route", "SendArp", *_AWS_AGENTS)
@@ -125,7 +127,8 @@ def find_ip_users(view: ClusterView, ips: Collection[str]) -> list[str]:
         for name, definition in _list_unknown_agents(view)
         if _seems_to_move(definition, set(ips))
         and not _SUGGESTIVE_TYPE.search(definition.get("type", ""))
-        and movers.read_script(definition)
+        and (script := movers.read_script(definition))
+        and not _AWS_PROGRAM.search(script)
         and not any(map(_AWS_CALL.search, movers.read_script_and_helpers(definition)))
     ]
 
