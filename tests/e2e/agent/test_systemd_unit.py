@@ -9,6 +9,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+from eip_agent.report import STEADY_SECONDS
+
 from tests.support.agent.fake_node import ROOT, FakeNode
 from tests.support.prerequisites import require
 
@@ -29,6 +31,12 @@ def test_unit_passes_systemd_analyze_verify(tmp_path: Path) -> None:
         timeout=30,
     )
     assert (result.returncode, result.stderr) == (0, "")
+
+
+def test_watchdog_allows_twice_the_longest_time_between_two_pings() -> None:
+    """The agent pings at least once per report interval, and systemd advises half of the limit."""
+    (limit,) = re.findall(r"^WatchdogSec=(\d+)s$", UNIT.read_text(), re.MULTILINE)
+    assert int(limit) >= 2 * STEADY_SECONDS
 
 
 def test_unit_exposure_is_at_most_1_2_and_each_exception_is_explained() -> None:
