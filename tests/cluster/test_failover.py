@@ -174,6 +174,18 @@ def test_replaced_instance_has_no_recorded_takeover(cluster: Cluster) -> None:
     assert f"by {node}: none" in cluster.read_status()["message"]
 
 
+@scenario("web", has_control=True, downtime_seconds=60, **ONE_MOVE)
+def test_restored_standby_node_takes_over_without_a_new_join(cluster: Cluster) -> None:
+    """The node is restored with its disk and tags. A fixed list of instances would exclude it."""
+    node = cluster.standby
+    cluster.power_off(node)
+    cluster.world.replace(node, update_fallback=False)
+    cluster.rejoin()
+    cluster.observe(20)
+    cluster.power_off(cluster.active)
+    cluster.wait_until_served(node)
+
+
 @scenario("reference", downtime_seconds=90, restarts=2)
 def test_cloned_instance_never_gets_the_ip(cluster: Cluster) -> None:
     """The clone has the standby node's disk, name and tags, but has never joined the cluster."""

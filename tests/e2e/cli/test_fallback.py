@@ -5,11 +5,12 @@ from __future__ import annotations
 import json
 import re
 from contextlib import suppress
+from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from eip_arbiter_cli.client import ExitCode
+from eip_arbiter_cli.client import ControlPlane, ExitCode
 from eip_arbiter_cli.fallback_policy import build_policy, get_policy_name
 from eip_arbiter_cli.network import check_ec2_access
 
@@ -175,6 +176,45 @@ def test_clusters_that_share_a_role_have_separate_policies(
     assert read_policies(web) == expected_policies(web) | expected_policies(other)
     assert run("leave", web.id, "--yes").status == ExitCode.OK
     assert read_policies(web) == expected_policies(other)
+
+
+def test_repeated_join_does_not_authorize_an_instance_that_only_has_the_tag_and_has_reported(
+    run: Run, web: Cluster, new_cluster: NewCluster
+) -> None:
+    assert run(*join_args(web)).status == ExitCode.OK
+    policies = read_policies(web)
+    # The installation has failed on n2, so the cluster has no confirmed members.
+    web.local.deliver(web.runs("n1", peers=()))
+    other = new_cluster(1)
+    other.world.make_unmanaged("role-of-stranger")
+    other.world.tag("n1", "eip-arbiter:cluster", web.id)
+    web.local.deliver(replace(other.stands_by("n1", peers=()), cluster_id=web.id, node_name="x"))
+
+    refusal = get_refusal(run, web, *join_args(web))
+
+    assert other.instance("n1") in refusal
+    assert "is not a confirmed member" in refusal
+    assert (read_policies(web), read_policies(web, "role-of-stranger")) == (policies, {})
+
+
+def test_join_accepts_the_nodes_of_a_stack_whose_status_does_not_confirm_them(
+    run: Run, web: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Version 0.6.0 has no `confirmed` field."""
+    assert run(*join_args(web)).status == ExitCode.OK
+    policies = read_policies(web)
+    web.settle_on_n1()
+    send: Any = ControlPlane.send
+
+    def send_to_old_stack(self: ControlPlane, action: str, **fields: Any) -> Any:
+        response = send(self, action, **fields)
+        for node in response["nodes"] if action == "status" else ():
+            del node["confirmed"]
+        return response
+
+    monkeypatch.setattr(ControlPlane, "send", send_to_old_stack)
+    assert run("join", web.id, "--yes").status == ExitCode.OK
+    assert read_policies(web) == policies
 
 
 def test_join_names_a_replacement_instead_of_the_terminated_node(run: Run, web: Cluster) -> None:

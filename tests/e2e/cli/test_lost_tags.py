@@ -21,6 +21,8 @@ from tests.support.stack_fixtures import enable_overlay_ips
 __all__ = ["fake_installer", "mixed", "web"]
 
 CLUSTER_TAG = "eip-arbiter:cluster"
+UNNAMED_TAGS = ("eip-arbiter:stack", "eip-arbiter:private-ip:site")
+"""Tags whose loss is no problem, because a cluster that was tagged by hand may lack them too."""
 
 
 class JoinedCluster:
@@ -103,7 +105,7 @@ class JoinedCluster:
             for node in state.nodes.values()
         }
 
-    def lose_and_restore(self, tags: Collection[tuple[str, str]]) -> str:
+    def lose_and_restore(self, tags: Collection[tuple[str, str]], *options: str) -> str:
         """Remove tags, and check that `join` alone repairs that. Return the problems in between."""
         before = self.read_tags(), self.read_mapping()
         self.remove_tags(tags)
@@ -111,7 +113,7 @@ class JoinedCluster:
         problems = self.check()
         assert self.read_mapping() == before[1], tags
         assert "down" not in [problem.kind for problem in self.scheduled.health.problems], tags
-        self.join()
+        self.join(*options)
         assert (self.check(), self.read_tags(), self.read_mapping()) == ("", *before), tags
         return problems
 
@@ -173,7 +175,10 @@ def test_each_tag_of_an_instance_or_elastic_ip_is_named_and_restored(
     assert len(tags) == (4 if is_ip else 3)
     for tag in tags:
         problems = joined.lose_and_restore([tag])
-        assert (tag[1] in problems, subject in problems) == (True, True), problems
+        if tag[1] in UNNAMED_TAGS:
+            assert problems == ""
+        else:
+            assert (tag[1] in problems, subject in problems) == (True, True), problems
     problems = joined.lose_and_restore(tags)
     assert (CLUSTER_TAG in problems, subject in problems) == (True, True), problems
 
@@ -187,7 +192,9 @@ def test_tags_of_all_nodes_are_named_and_restored(
     joined.start()
     nodes = web.world.nodes.values()
     ids = [id_ for node in nodes for id_ in (node.instance_id, node.interface_id)]
-    problems = joined.lose_and_restore(select_tags(joined, *ids))
+    # `join` authorizes nodes that are not confirmed members only if the user names them.
+    options = [] if has_peers else [f"--node={node.instance_id}" for node in nodes]
+    problems = joined.lose_and_restore(select_tags(joined, *ids), *options)
     for node in nodes:
         assert f"{CLUSTER_TAG}={web.id} is missing on {node.instance_id}" in problems
     assert "no other node" not in problems

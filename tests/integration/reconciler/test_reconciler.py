@@ -19,9 +19,8 @@ from tools.lab.emulator.cloud import AwsEmulator
 
 
 def build_healthy_result(cluster: Cluster) -> CheckResult:
-    seen_tags = (f"{cluster.public_ip} eip-arbiter:resource",)
     assignment = Assignment(1, "n1", cluster.instance("n1"))
-    return CheckResult(seen_tags=seen_tags, assignments={"eip": assignment})
+    return CheckResult(assignments={"eip": assignment})
 
 
 class TestDeployedFunction:
@@ -262,8 +261,6 @@ def test_fleet_store_returns_saved_checks_silences_and_cluster_ids(
     result = CheckResult(
         ec2={"eip": findings},
         tag_errors=("b",),
-        seen_tags=("f",),
-        lost_tags=("g",),
         alerts={"down": AlertState(1, "critical", ("eip",), is_unconfirmed=True)},
         assignments={"eip": Assignment(2, "n1")},
         unsent_events=({"detail_type": "a", "detail": {"message": "“b”"}},),

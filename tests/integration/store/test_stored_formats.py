@@ -190,8 +190,6 @@ CHECK_ITEM: dict[str, Any] = {
             }
         },
         "tag_errors": ["203.0.113.10 has an invalid tag"],
-        "seen_tags": ["203.0.113.10 eip-arbiter:stack"],
-        "lost_tags": ["203.0.113.10 has lost its eip-arbiter:stack tag"],
         "alerts": {
             "down": {
                 "since_ms": 5_000,

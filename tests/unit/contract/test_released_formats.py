@@ -23,6 +23,9 @@ from tests.support.stored_items import encode_sample_state
 
 RELEASES = sorted(Path(__file__).with_name("releases").glob("*.json"))
 
+DROPPED_FROM_CHECK_ITEM = ("/result/seen_tags/", "/result/lost_tags/")
+"""Fields that only informed. Version 0.6.0 has defaults for them, so it still reads the item."""
+
 
 @pytest.fixture(params=RELEASES, ids=lambda path: path.stem)
 def samples(request: pytest.FixtureRequest) -> Any:
@@ -67,7 +70,8 @@ def test_check_item_keeps_every_value(samples: Any) -> None:
         "dry_runs": to_map(check.dry_runs),
         **{f"silence {key}": until_ms for key, until_ms in check.silences.items()},
     }
-    assert list_lost_paths(samples["check_item"], rewritten) == []
+    lost_paths = list_lost_paths(samples["check_item"], rewritten)
+    assert [path for path in lost_paths if not path.startswith(DROPPED_FROM_CHECK_ITEM)] == []
 
 
 def test_history_entry_keeps_every_value(samples: Any) -> None:

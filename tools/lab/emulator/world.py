@@ -178,8 +178,10 @@ class World:
         """Stop rewriting the metadata files after each move in the emulator."""
         self._aws.journal.unsubscribe(self._on_journal_entry)
 
-    def replace(self, name: str) -> Node:
+    def replace(self, name: str, *, update_fallback: bool = True) -> Node:
         """Terminate a node's instance and launch a replacement with the same node name.
+
+        Without `update_fallback`, the fallback's policy still names the old instance.
 
         Returns:
             The new node, which has different private IPs. The node's files are not affected.
@@ -194,7 +196,7 @@ class World:
             self.nodes[name] = node
             version, associations = self._next_version(), dict(self._associations)
         self._write_metadata(version, associations)
-        if self._has_fallback:
+        if self._has_fallback and update_fallback:
             self.enable_fallback()
         return node
 

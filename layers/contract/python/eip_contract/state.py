@@ -287,6 +287,11 @@ class ClusterState:
         """
         return instance_id in self.membership.members
 
+    def node_name(self, instance_id: str | None) -> str:
+        """Return an instance's Pacemaker node name for a message, or its ID if it has no name."""
+        node = self.nodes.get(instance_id) if instance_id else None
+        return node.name if node else (instance_id or "no node")
+
     def find_nodes(self, name: str) -> tuple[Node, ...]:
         """Return the nodes that `name` refers to. It can be an instance ID or a node name.
 

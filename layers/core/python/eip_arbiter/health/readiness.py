@@ -262,7 +262,7 @@ def is_split_from_holder(context: DecisionContext, node: Node) -> bool:
 
     Such a node is still reporting, and runs or might start the service without the holder.
     """
-    report, holder_name = node.report, context.node_name(context.decision.holder)
+    report, holder_name = node.report, context.state.node_name(context.decision.holder)
     if report is None or unreachable_reason(context, node):
         return False
     has_lost_holder = (
@@ -289,7 +289,7 @@ def is_resource_unknown(context: DecisionContext) -> bool:
     """Return True if the followed resource has never existed. A grant proves that it did."""
     nodes = filter(context.is_fresh, context.state.verified_nodes.values())
     is_missing = any(get_reported_resource(context, node).is_missing for node in nodes)
-    return is_missing and not (context.decision.rule or context.holder)
+    return is_missing and not (context.address.was_granted or context.holder)
 
 
 def is_set_up(context: DecisionContext) -> bool:
@@ -412,7 +412,7 @@ def describe_untagged_address(address: Address) -> Fact:
 
 def _describe_unfinished_move(context: DecisionContext) -> Fact | None:
     """Return why a move of the IP is waiting or overdue, or None if there is no such move."""
-    address, target = context.address, context.node_name(context.decision.holder)
+    address, target = context.address, context.state.node_name(context.decision.holder)
     if node := context.move_blocked_by:
         text = (
             f"The move to {target} is waiting, because {target} is not running {address.resource} "

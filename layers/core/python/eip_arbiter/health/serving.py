@@ -40,7 +40,22 @@ class ServiceObservation:
 
 def find_node_with_ip(context: DecisionContext) -> Node | None:
     """Return the node on which the service must run for clients to reach it, if there is any."""
-    return find_ungranted_node(context) or context.displayed_node or context.node_with_ip
+    return find_ungranted_node(context) or find_displayed_node(context) or context.node_with_ip
+
+
+def find_displayed_node(context: DecisionContext) -> Node | None:
+    """Return the node to display as having the IP, or None if the IP has no holder.
+
+    That is normally the holder. The exceptions are an IP that an operator has placed elsewhere,
+    and an unfinished move that another node blocks, unless the holder's instance metadata already
+    shows the IP.
+    """
+    if context.is_placed_by_operator:
+        return context.node_with_ip
+    holder = context.holder
+    if holder and holder.report and context.address.ip in (holder.report.public_ips or ()):
+        return holder
+    return context.move_blocked_by or holder
 
 
 def find_ungranted_node(context: DecisionContext) -> Node | None:
