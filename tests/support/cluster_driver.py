@@ -118,6 +118,11 @@ class Cluster:
         # That advanced the fake clock. The functions must not find reports from the future.
         time.sleep(max(0.0, self.local.now_ms / 1000 - time.time()))
 
+    def confirm_members(self) -> None:
+        """Let n1, which must have the IP, report all other nodes as its peers."""
+        peers = tuple(self.instance(node) for node in self.world.nodes if node != "n1")
+        self.local.deliver(self.runs("n1", peers=peers))
+
     def call_api(self, action: str, **request: Any) -> dict[str, Any]:
         """Invoke the API function with an action, and return the response.
 

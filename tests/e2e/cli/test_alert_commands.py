@@ -89,6 +89,7 @@ def test_command_from_doctor_restores_the_permission(
 ) -> None:
     assert run(*join_args(reset_setup(cluster))).status == ExitCode.OK
     on_call, node = OnCall(cluster), cluster.world.nodes["n2"]
+    cluster.confirm_members()
     # Apply the function's IAM policy to the in-process arbiter, which sends no session token.
     roles = cluster.aws.context.function_roles
     monkeypatch.setitem(roles, "", roles[cluster.aws.functions.get("Arbitration").spec.name])

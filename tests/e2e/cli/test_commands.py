@@ -19,7 +19,7 @@ from tests.support.cluster_driver import Cluster
 from tests.support.stack_fixtures import NewCluster
 from tools.lab.emulator.cloud import AwsEmulator
 
-COLUMNS = ["STATE", "CLUSTER", "ADDRESS", "ACTIVE", "SINCE", "FAILOVER", "ZONE"]
+COLUMNS = ["STATE", "CLUSTER", "ADDRESS", "ACTIVE", "SINCE", "FAILOVER", "TAKEOVER", "ZONE"]
 
 
 def make_healthy(cluster: Cluster) -> Cluster:

@@ -69,6 +69,7 @@ def test_upgrade_in_a_shared_vpc_keeps_the_overlay_ip(
 
 def test_join_prefers_the_registered_addresses_to_edited_tags(run: Run, web: Cluster) -> None:
     allocation = join_and_settle(run, web).world.addresses["eip"].allocation_id
+    web.confirm_members()
     typo = [{"Key": "eip-arbiter:resource", "Value": "typo"}]
     ec2(web).create_tags(Resources=[allocation], Tags=typo)
     assert run("join", web.id, "-y", "--json").response["settings"]["resources"] == "eip"

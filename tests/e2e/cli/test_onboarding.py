@@ -142,7 +142,7 @@ def run_on_node(script: str) -> subprocess.CompletedProcess[str]:
 
 
 def register_nodes(cluster: Cluster) -> None:
-    """Let n1 and n2 report as each other's peers, so that the arbiter knows them as members."""
+    """Let n1 and n2 report as each other's peers, so that the status lists them."""
     if cluster.world.overlays:
         enable_overlay_ips(cluster.aws, cluster.local)
     cluster.local.deliver(cluster.stands_by("n1", peers=(cluster.instance("n2"),)))
@@ -209,12 +209,14 @@ def test_later_join_adds_a_node_or_renames_a_resource(run: Run, new_cluster: New
     run(*(arg for arg in join_args(three) if three.instance("n3") not in arg))
     assert "n3" not in read_setup(three)
     register_nodes(three)
-    response = run("join", three.id, "--node", three.instance("n3"), "--yes", "--json").response
+    # No node has had the IP yet, so none is a confirmed member.
+    nodes = [f"--node={three.instance(name)}" for name in three.world.nodes]
+    response = run("join", three.id, *nodes, "--yes", "--json").response
     assert (len(response["changes"]), len(response["by_hand"])) == (3, 3)
     three.local.deliver(three.stands_by("n3"))
     allocation = three.world.addresses["eip"].allocation_id
     result = run(
-        "join", three.id, "--address", allocation, "--resource", "other", "--yes", "--json"
+        "join", three.id, *nodes, "--address", allocation, "--resource", "other", "--yes", "--json"
     )
     assert (
         read_setup(three)["eip"]["resource"] == result.response["settings"]["resources"] == "other"
@@ -763,5 +765,6 @@ def test_leave_does_not_untag_a_route_table_that_only_another_cluster_uses(
 def test_join_suggests_setup_only_until_the_cluster_is_set_up(run: Run, web: Cluster) -> None:
     assert "eip-agent setup" in run(*join_args(web, "--paste")).response["message"]
     web.settle_on_n1()
+    web.confirm_members()
     upgrade = run("join", web.id, "--yes", "--paste")
     assert (upgrade.status, "eip-agent setup" in upgrade.out) == (0, False)

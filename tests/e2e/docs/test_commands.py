@@ -46,6 +46,7 @@ AWS_CUSTOM_COMMANDS = {
     ("ec2", "authorize-security-group-ingress"): {
         "group-id", "protocol", "port", "source-group", "cidr",
     },
+    ("ec2", "wait"): {"instance-ids"},
     ("s3", "cp"): {"recursive"},
     ("s3", "presign"): {"expires-in"},
 }  # fmt: skip

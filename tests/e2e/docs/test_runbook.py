@@ -19,6 +19,7 @@ ALERT_SECTIONS, ALARM_SECTIONS = RUNBOOK.split("\n## CloudWatch alarms\n")
 PARTS = ["Meaning", "Impact", "Diagnosis", "Mitigation"]
 MESSAGE_SOURCES = (
     "layers/contract/python/eip_contract",
+    "layers/core/python/eip_arbiter/arbitration",
     "layers/core/python/eip_arbiter/reconciler",
     "layers/core/python/eip_arbiter/health",
     "layers/core/python/eip_arbiter/decision",
