@@ -88,8 +88,7 @@ def render_clusters(
     footer = [f"{omitted} more not shown. Use --limit to show more."] if omitted else []
     footer.append(response["totals"])
     explained = [_render_problem(problem, has_command=True) for problem in reversed(worst)]
-    legend = Text(_LIST_LEGEND, style="dim")
-    return Group(table, legend, Text(), *lines[::-1], *explained, *footer)
+    return Group(table, Text(_LIST_LEGEND, style="dim"), *lines[::-1], *explained, *footer)
 
 
 def render_status(response: responses.StatusResponse, *, verbose: bool = False) -> RenderableType:

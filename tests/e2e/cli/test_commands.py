@@ -56,7 +56,7 @@ class TestQueries:
         # `list` explains only the worst problems, so leave out the clusters of other tests.
         web.local.fleet.save_cluster_ids(frozenset({web.id, at_risk.id}))
         result = run("list")
-        table, _, problems = result.out.partition("\n\n")
+        table, _, problems = result.out.partition("(ok: no obstacle")
         assert f"{at_risk.id} is at risk: the cluster is partitioned" in problems
         header, *rows = table.splitlines()
         assert header.split() == COLUMNS
