@@ -22,6 +22,7 @@ ACTIONS = {
     "configure list-profiles": [],
     "configure set": [],
     "sts get-caller-identity": [],  # AWS requires no permission for this call.
+    "ec2 wait": ["ec2:DescribeInstances"],
     "ec2 associate-iam-instance-profile": ["ec2:AssociateIamInstanceProfile", "iam:PassRole"],
 }
 """The commands whose IAM actions do not follow from their names."""
