@@ -51,7 +51,7 @@ def collect_texts(aws: AwsEmulator) -> dict[str, str]:
         texts[name] = resource.properties.get("AlarmDescription", "")
     for path in (path for pattern in TEXT_FILES for path in ROOT.glob(pattern)):
         # A code block belongs to the paragraph before it.
-        for number, paragraph in enumerate(re.split(r"\n\n(?!```|<!--)", path.read_text())):
+        for number, paragraph in enumerate(re.split(r"\n\n(?! *```| *<!--)", path.read_text())):
             texts[f"{path.name}:paragraph {number}"] = paragraph
     return texts
 
