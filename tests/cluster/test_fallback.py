@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import time
+from collections.abc import Iterator
+from typing import Any
 
 import pytest
 
@@ -54,25 +57,69 @@ def test_service_fails_over_while_arbiter_is_down(cluster: Cluster, aws_service:
     expect_adoption(cluster, cluster.standby)
 
 
+@contextlib.contextmanager
+def delay_reports(cluster: Cluster, seconds: float) -> Iterator[None]:
+    """Throttle the function URL, and make EventBridge delay all reports during a block."""
+    cluster.aws.faults.set("throttle", service="lambda", operation="InvokeFunctionUrl")
+    delay = cluster.aws.events.tamper(
+        delay_seconds=(seconds, seconds), match=lambda event: event["detail-type"] == "Node Report"
+    )
+    yield
+    assert delay.hits
+    delay.clear()
+
+
 @scenario("defaults", downtime_seconds=30, **ONE_MOVE)
 def test_late_claim_does_not_return_ip_to_dead_node(cluster: Cluster) -> None:
     """Reports take 15 s to arrive, and the standby node takes the IP with its fallback.
 
     The reconciler then finds the IP on that node while the dead node still appears to be alive.
     """
+    with delay_reports(cluster, 15):
+        cluster.observe(55)  # The agents report every 10 s again.
+        cluster.power_off(cluster.active)
+        cluster.wait_until_served(cluster.standby)
+        with cluster.expect_no_gap():
+            cluster.observe(3)  # DescribeAddresses lags behind.
+            cluster.run_reconciler()
+            cluster.observe(25)
+
+
+@scenario("web", has_control=True, downtime_seconds=40, **ONE_MOVE)
+def test_reconciler_does_not_return_ip_to_dead_node(cluster: Cluster) -> None:
+    """The reports stop arriving just after the active node has died. The reconciler still runs."""
+    senders: list[str] = []
+
+    def is_claim(event: dict[str, Any]) -> bool:
+        senders.append(event["detail"].get("node_name"))
+        return bool(event["detail"].get("pending_claims"))
+
+    cluster.observe(45)  # The reconciler ignores drift for a minute after a move.
     cluster.aws.faults.set("throttle", service="lambda", operation="InvokeFunctionUrl")
-    delay = cluster.aws.events.tamper(
-        delay_seconds=(15, 15), match=lambda event: event["detail-type"] == "Node Report"
-    )
-    cluster.observe(55)  # The agents report every 10 s again.
+    loss = cluster.aws.events.tamper(drop=1, match=is_claim)
+    if cluster.has_arbiter:  # The node's last claim must outlast the failover.
+        cluster.wait(lambda: cluster.active in senders, "the active node reports")
     cluster.power_off(cluster.active)
-    cluster.wait_until_served(cluster.standby)
-    with cluster.expect_no_gap():
-        cluster.observe(3)  # DescribeAddresses lags behind.
+    cluster.wait(lambda: cluster.world.holder() == cluster.standby, "the IP has moved")
+    if cluster.has_arbiter:
+        cluster.observe(cluster.aws.faults.describe_lag_seconds + 0.2)
         cluster.run_reconciler()
-        cluster.observe(25)
-    assert delay.hits
-    delay.clear()
+    cluster.observe(5)
+    cluster.wait_until_served(cluster.standby)
+    loss.clear()
+
+
+@scenario("web", downtime_seconds=75, **ONE_MOVE)
+def test_arbiter_acts_on_late_claim_if_fallback_is_broken(cluster: Cluster) -> None:
+    """The standby node has lost its permissions for EC2 since the fallback's last check."""
+    principal = cluster.world.nodes[cluster.standby].principal
+    cluster.aws.faults.set(
+        "error", service="ec2", principal=principal, code="UnauthorizedOperation", status=403
+    )
+    with delay_reports(cluster, 8):
+        cluster.power_off(cluster.active)
+        cluster.wait_until_served(cluster.standby)
+    cluster.restore_aws()
 
 
 @scenario("web", downtime_seconds=28, **ONE_MOVE)

@@ -170,3 +170,29 @@ def test_survivor_gets_the_ip_although_it_cannot_run_a_colocated_resource(cluste
     cluster.power_off(cluster.active)
     cluster.wait_until_served(cluster.standby)
     cluster.run("crm_resource --clear --resource backup")
+
+
+@scenario("three-web", downtime_seconds=30, moves=1, restarts=2)
+def test_resumed_node_leaves_ip_on_a_node_whose_agent_is_dead(cluster: Cluster) -> None:
+    """The resumed node claims the IP, because its Pacemaker does not show the failover yet."""
+    cluster.machines.freeze(cluster.active)
+    cluster.wait_until_served(*(node for node in cluster.nodes if node != cluster.active))
+    cluster.observe(5)
+    successor = str(cluster.world.holder())
+    cluster.kill_agent(successor)
+    cluster.observe(13)
+    cluster.machines.thaw(cluster.active)
+    cluster.observe(25)
+    cluster.start_agent(successor)
+
+
+@scenario("quorum-device")
+def test_node_without_the_vote_of_a_quorum_device_confirms_no_outage(cluster: Cluster) -> None:
+    """The active node has the vote and serves, but its agent is dead."""
+    cluster.kill_agent(cluster.active)
+    cluster.partition(cluster.standby)
+    cluster.observe(45)
+    cluster.run_reconciler()
+    assert cluster.read_status()["addresses"][0]["serving"] == "unknown"
+    cluster.start_agent(cluster.active)
+    merge(cluster)

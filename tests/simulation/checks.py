@@ -42,6 +42,10 @@ class Check(enum.Enum):
     PARTITION_MOVES_RARELY = "I10: a node takes an IP back from a serving node after two minutes"
     ARBITER_ADOPTS_MOVE = "I13: the arbiter leaves an IP on the serving node that has taken it"
 
+    # Moves that `awseip` would not make, which are checked in episodes with one or two faults.
+    IP_STAYS_OFF_DEAD_NODE = "I14: no call takes an IP from a serving node for a dead node"
+    SERVING_CLONE_KEEPS_IP = "I14: an IP stays on a clone's instance that Pacemaker still counts on"
+
     # Recovery, which applies after the faults of each episode have ended.
     SERVICE_RECOVERS = "I5, I6: one node runs the service, and it has all IPs and their grants"
     STATUS_RECOVERS = "the status is ok, DOWN is resolved, and the agents are in the steady state"

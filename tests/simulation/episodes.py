@@ -23,7 +23,6 @@ from tests.simulation.faults import (
 )
 from tests.simulation.model.clock import EPOCH_SECONDS
 from tests.simulation.model.node import Node
-from tests.simulation.model.pacemaker import Stack
 from tests.simulation.plans import Episode, Plan
 from tests.simulation.world import SAMPLE_SECONDS, World, open_world
 from tools.lab.limits import Limit
@@ -39,7 +38,7 @@ class Outcome:
 
     Attributes:
         downtime_seconds: The time in which clients were down.
-        delay_seconds: The part of that time in which a node ran the service, but lacked an IP.
+        delay_seconds: The part of that time in which the node that Pacemaker chose lacked an IP.
         moves: The most times that one IP went to another node, by a grant or by the fallback.
         grants: The number of grants by reason.
         serving_at_end: The name of the node that served when the last fault ended, or "".
@@ -104,6 +103,7 @@ class _EpisodeRun:
     def __init__(self, world: World, faults: Episode) -> None:
         self._world, self._faults, self._require = world, faults, world.verdicts.require
         self._started_at, self._outcome = world.loop.now, Outcome()
+        world.faults = faults
         active = world.find_serving_node()
         world.nodes.sort(key=lambda node: (node is not active, node.name))
 
@@ -134,9 +134,7 @@ class _EpisodeRun:
             outcome.first_served_at.setdefault(serving.name, world.loop.now - self._started_at)
             return
         outcome.downtime_seconds += SAMPLE_SECONDS
-        # A service can outlive a crash of Pacemaker, but the IP must follow Pacemaker's choice.
-        managed = (node.host for node in world.nodes if node.host.stack is Stack.UP)
-        outcome.delay_seconds += SAMPLE_SECONDS * any(host.is_running for host in managed)
+        outcome.delay_seconds += SAMPLE_SECONDS * any(map(world.is_chosen, world.nodes))
         if world.observer.down_opened_at > self._started_at:
             seconds = world.observer.down_seconds
             outcome.alerted_after_seconds = min(outcome.alerted_after_seconds, seconds)
@@ -268,7 +266,7 @@ class _EpisodeRun:
         if limit is None or death.kind not in DEATHS or death.node != 0:
             return
         is_possible = self._world.plan.has_fallback or impairment.kind not in NEEDS_FALLBACK
-        ends_together = death.at + death.seconds == impairment.at + impairment.seconds
+        ends_together = math.isclose(death.at + death.seconds, impairment.at + impairment.seconds)
         if is_possible and ends_together:
             is_in_time = outcome.serving_at_end and outcome.delay_seconds <= limit.seconds
             details = f"{death.kind} during {impairment.kind}: {outcome}"
@@ -298,7 +296,8 @@ def _find_service_problem(world: World) -> str:
         return "clients are down"
     if world.loop.now <= world.pacemaker.fencing_ends_at:
         return "a node is about to be fenced"
-    if others := [n.name for n in world.nodes if n is not serving and n.host.is_active]:
+    others = [n.name for n in world.nodes if n is not serving and n.host.is_active]
+    if others and not world.plan.options.is_cloned:
         return f"the service also runs on {others}"
     for resource in world.plan.ips:
         address = state.addresses.get(resource)

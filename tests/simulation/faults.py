@@ -421,6 +421,17 @@ def moves_interrupt_aws(world: World, _node: Node, _amount: float) -> Iterator[N
     world.interrupting_faults -= 1
 
 
+@_kind(scope=Scope.UNRELIABLE)
+def report_backlog(world: World, _node: Node, amount: float) -> Iterator[None]:
+    """Delay the reports of all nodes by the same time of up to 40 s. The reconciler is on time."""
+    delays = (40 * amount, 40 * amount)
+    for node in world.nodes:
+        node.report_delays.append(delays)
+    yield
+    for node in world.nodes:
+        node.report_delays.remove(delays)
+
+
 def _add_errors(name: str, scope: Scope, rates: dict[ErrorKind, float]) -> None:
     """Define a fault that raises error rates. `Fault.amount` scales the rates that are below 1."""
 
@@ -441,6 +452,8 @@ _add_errors("ec2_outage", Scope.NONE, {"ec2_error": 1})
 _add_errors("metadata_outage", Scope.NONE, {"metadata_error": 1})
 _add_errors("url_outage", Scope.NONE, {"url_error": 1})
 _add_errors("bus_outage", Scope.UNRELIABLE, {"publish_error": 1})
+_add_errors("dropped_reports", Scope.OUTAGE, {"url_error": 1, "event_loss": 1})
+_add_errors("throttled_reports", Scope.UNRELIABLE, {"url_error": 1, "publish_error": 0.99})
 _add_errors(
     "unreliable_reports",
     Scope.UNRELIABLE,

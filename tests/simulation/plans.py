@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import math
 import random
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from tests.simulation.faults import DEATHS, KINDS, TAKEOVER_LIMITS, Effect, Fault
 from tests.simulation.model.pacemaker import Fencing, Options
@@ -21,7 +21,9 @@ OUTAGE_SECONDS = Limit.DOWN_ALERT.seconds + 20.0
 LONG_OUTAGE_SECONDS = (130.0, 160.0)
 """A long outage of the arbiter outlasts the two minutes for which the fallback waits for a peer."""
 
-_ARBITER_OUTAGES = ("dynamodb_outage", "lambda_outage")
+DEFAULT_TOKEN_SECONDS = 3.0
+
+_ARBITER_OUTAGES = ("dynamodb_outage", "lambda_outage", "dropped_reports")
 _MOVES = ("standby_mode", "ban", "cluster_stop", "broken_service", "power_loss", "partition")
 _FREQUENT_KINDS = (*_MOVES, "partition", "failover", "switchover", "unreliable_ec2")
 
@@ -62,15 +64,19 @@ def make_plan(seed: int) -> Plan:
             (("eip", "vip", "web"), ("eip", "vip")),
         )
     )
+    is_cloned = rng.random() < 0.25
+    if is_cloned:
+        parts = followed = ("web",)
     fencings: tuple[Fencing, ...] = ("none", "none", "none", "power", "network")
     fencing = rng.choice(fencings)
     options = Options(
         parts=parts,
-        token_seconds=rng.choice((1.0, 3.0)),
+        token_seconds=rng.choice((1.0, 1.0, 3.0, 3.0, 3.0, 5.0, 10.0, 30.0)),
         start_seconds=rng.choice((0.2, 0.5, 2.0, 8.0)),
         stickiness=rng.choice((0, 100)),
         stops_without_quorum=fencing != "none" or rng.random() < 0.5,
         fencing=fencing,
+        is_cloned=is_cloned,
     )
     weights = {
         _make_single: 8,
@@ -79,6 +85,8 @@ def make_plan(seed: int) -> Plan:
         _make_partition_with_outage: 3,
         _make_move_during_outage: 4,
         _make_move_while_impaired: 4,
+        _make_death_without_reports: 4,
+        _make_partition_of_standby_node: 10 if is_cloned else 1,
         _make_split_brain: 2,
         _make_doubtful_member: 2,
         _make_unfinished_move: 1,
@@ -86,7 +94,7 @@ def make_plan(seed: int) -> Plan:
     chosen = rng.choices(list(weights), list(weights.values()), k=2 if size == 2 else 1)
     return Plan(
         seed=seed,
-        episodes=tuple(make(rng, size) for make in chosen),
+        episodes=tuple(_extend_for_token(make(rng, size), options) for make in chosen),
         size=size,
         options=options,
         ips={name: "overlay" if rng.random() < 0.25 else "elastic" for name in followed},
@@ -94,6 +102,17 @@ def make_plan(seed: int) -> Plan:
         has_function_url=rng.random() < 0.7,
         max_clock_error_seconds=rng.choice((0.0, 0.0, 0.0, 0.25)),
         has_fallback=rng.random() < 0.8,
+    )
+
+
+def _extend_for_token(episode: Episode, options: Options) -> Episode:
+    """Extend the faults that must outlast a takeover, if Corosync needs longer than by default."""
+    extra_seconds = 2.2 * max(0.0, options.token_seconds - DEFAULT_TOKEN_SECONDS)
+    return tuple(
+        replace(fault, seconds=fault.seconds + extra_seconds)
+        if fault.seconds >= SINGLE_FAULT_SECONDS[0]
+        else fault
+        for fault in episode
     )
 
 
@@ -165,6 +184,30 @@ def _make_move_while_impaired(rng: random.Random, _size: int) -> Episode:
         Fault(rng.choice(list(TAKEOVER_LIMITS)), 0.0, at + seconds, amount=rng.uniform(0.3, 1.0)),
         Fault(name, at, seconds, 0, rng.random()),
     )
+
+
+def _make_death_without_reports(rng: random.Random, _size: int) -> Episode:
+    """Return the active node's death while reports are late, or when they stop arriving."""
+    at = rng.uniform(25, 35)  # The reconciler ignores drift for a minute after the last move.
+    if rng.random() < 0.6:
+        name = rng.choice(("dropped_reports", "dropped_reports", "throttled_reports"))
+        begins_at = at + rng.uniform(-1, 4)
+    else:
+        name, begins_at = rng.choice(("report_backlog", "delayed_reports")), rng.uniform(0, at)
+    return (
+        Fault(name, begins_at, rng.uniform(50, 70), 1, rng.uniform(0.15, 1.0)),
+        Fault("power_loss", at, 70.0),
+    )
+
+
+def _make_partition_of_standby_node(rng: random.Random, size: int) -> Episode:
+    """Return a standby node's loss of contact, often while the active node cannot report."""
+    seconds = rng.uniform(*SINGLE_FAULT_SECONDS)
+    partition = Fault("partition", 15.0, seconds, rng.randrange(1, size), rng.random())
+    if rng.random() < 0.4:
+        return (partition,)
+    name = rng.choice(("dead_agent", "frozen_agent", "aws_unreachable", "broken_commands"))
+    return Fault(name, rng.uniform(0, 20), seconds, 0, rng.random()), partition
 
 
 def _make_split_brain(rng: random.Random, size: int) -> Episode:

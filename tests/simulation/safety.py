@@ -17,6 +17,7 @@ from eip_contract.report import NodeReport
 from eip_contract.state import ClusterState
 
 from tests.simulation.checks import Check
+from tests.simulation.comparison import ComparisonObserver
 from tests.simulation.fallback_safety import NEVER, FallbackObserver
 from tests.simulation.faults import Scope
 from tests.simulation.model.clock import EPOCH_SECONDS
@@ -75,6 +76,7 @@ class SafetyObserver:
     def __init__(self, world: World) -> None:
         self._world, self._loop, self._require = world, world.loop, world.verdicts.require
         self.fallback = FallbackObserver(world)
+        self._comparison = ComparisonObserver(world)
         self.sent: dict[tuple[str, int, int], tuple[NodeReport, float]] = {}
         self.grants: Counter[str] = Counter()
         self.moves: Counter[str] = Counter()
@@ -117,6 +119,7 @@ class SafetyObserver:
         serving = world.find_serving_node()
         self.down_seconds = 0.0 if serving else self.down_seconds + seconds
         self._served_seconds = self._served_seconds + seconds if serving else 0.0
+        self._comparison.sample(serving)
         if world.plan.has_fallback:
             self.fallback.sample(seconds, serving)
         rivals = (node for node in world.nodes if node is not serving and node.host.is_running)
@@ -425,6 +428,8 @@ class SafetyObserver:
             self._require(Check.CALL_HAS_GRANT, grant in self._granted, f"no grant for {grant}")
         # A caller cannot withdraw a call that EC2 applies long after the client's timeout.
         is_punctual = now - change.requested_at <= Limit.EC2_CALL.seconds
+        if source and target and source is not target and is_punctual:
+            self._comparison.on_move(source, target, change.requested_at)
         if source and source is not target and is_punctual and self._is_healthy(source):
             idle_seconds = now - self._active_at[target] if target else math.inf
             details = f"the IP went from {source.name} to {target and target.name}, which is idle"
@@ -457,8 +462,15 @@ class SafetyObserver:
             # After a failed write, an alert is delivered again, possibly after the outage.
             age = self._loop.now + EPOCH_SECONDS - detail["at_ms"] / 1000
             is_new = age < Limit.HEARTBEAT.seconds
-            if is_new and not detail.get("is_unconfirmed") and self._is_arbiter_informed():
-                node = self._world.find_serving_node()
-                is_lasting = self._served_seconds > Limit.ALERT_DELAY.seconds
-                is_false = node and is_lasting and self._is_healthy(node)
-                self._require(Check.NO_FALSE_DOWN, not is_false, detail["message"])
+            if is_new and not detail.get("is_unconfirmed"):
+                self._check_confirmed_down(detail["message"])
+
+    def _check_confirmed_down(self, message: str) -> None:
+        node, faults = self._world.find_serving_node(), self._world.faults
+        is_served = self._served_seconds > Limit.ALERT_DELAY.seconds
+        if self._is_arbiter_informed():
+            is_false = node and is_served and self._is_healthy(node)
+            self._require(Check.NO_FALSE_DOWN, not is_false, message)
+        elif sorted(fault.kind for fault in faults) == ["dropped_reports", "power_loss"]:
+            # The reconciler still sees the fallback's move, which must not count as an outage.
+            self._require(Check.NO_FALSE_DOWN, not is_served, message)

@@ -6,9 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from tests.simulation.episodes import run_scenario
+from tests.simulation.episodes import run_episode, run_scenario
 from tests.simulation.faults import Fault
+from tests.simulation.model.pacemaker import Options
 from tests.simulation.plans import Plan
+from tests.simulation.world import open_world
 
 PLAN = Plan(has_fallback=True)
 OUTAGE = Fault("dynamodb_outage", 0, 40)
@@ -55,3 +57,27 @@ def test_majority_does_not_wait_for_a_rival_that_must_stop_without_quorum() -> N
     faults = Fault("partition", 0, 40), Fault("lambda_outage", 2, 38)
     outcome = run_scenario(replace(PLAN, size=3), *faults)
     assert (outcome.serving_at_end, outcome.grants) == ("n2", {"fallback": 1})
+
+
+@pytest.mark.parametrize(
+    ("report_fault", "reconciler_at"),
+    [(Fault("dropped_reports", 34, 40), 46), (Fault("delayed_reports", 0, 74, 1, 0.8), 55)],
+    ids=["old claim", "late witness"],
+)
+def test_reconciler_does_not_return_the_ip_to_a_dead_node(
+    report_fault: Fault, reconciler_at: float
+) -> None:
+    """The active node dies 1 s after a report, so its claim outlasts the fallback's move."""
+    with open_world(replace(PLAN, options=Options(token_seconds=3.0))) as world:
+        run_episode(world, ())
+        active = world.find_serving_node()
+        assert active
+        assert active.agent
+        last_report = active.agent.shared.snapshot.outgoing
+        while active.agent.shared.snapshot.outgoing is last_report:
+            world.step()
+        world.loop.at(reconciler_at, world.region.run_reconciler)
+        outcome = run_episode(world, (report_fault, Fault("power_loss", 31, 43)))
+        assert not world.verdicts.violations
+    assert (outcome.serving_at_end, outcome.moves) == ("n2", 1)
+    assert outcome.downtime_seconds <= 15

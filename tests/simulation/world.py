@@ -34,8 +34,9 @@ from tests.simulation.model.ec2 import (
 from tests.simulation.model.node import Node
 from tests.simulation.model.pacemaker import Cib, Options, Pacemaker, Stack
 from tests.simulation.model.region import Region
-from tests.simulation.plans import Plan
+from tests.simulation.plans import Episode, Plan
 from tests.simulation.safety import SafetyObserver
+from tests.simulation.speedups import use_fast_copies
 
 CLUSTER_ID = "web"
 SAMPLE_SECONDS = 0.25
@@ -50,6 +51,7 @@ class World:
         nodes: The cluster's nodes. During an episode, the first is the node that was active before.
         addresses: The floating IPs.
         clone_ids: The IDs of the instances that have the cluster's tag, but never joined it.
+        faults: The faults of the current episode.
         scopes: The number of active faults of each scope.
         interrupting_faults: The number of faults that let a move interrupt its target's connection.
         timeline: The log of all programs, if the run keeps one.
@@ -63,6 +65,7 @@ class World:
         self.timeline: list[str] = []
         self._keep_timeline = keep_timeline
         self.verdicts = Verdicts(lambda: self.loop.now, self.log)
+        self.faults: Episode = ()
         self.scopes: Counter[Scope] = Counter()
         self.interrupting_faults = 0
         self.clone_ids: set[str] = set()
@@ -125,6 +128,14 @@ class World:
         """Return the node that runs the service and has all IPs. Clients are down without one."""
         node, *others = map(self.locate, self.addresses)
         return node if node and node.host.is_running and {node} >= {*others} else None
+
+    def is_chosen(self, node: Node) -> bool:
+        """Return True if Pacemaker runs the service on a node, and could run `awseip` there."""
+        # A service can outlive a crash of Pacemaker, but the IP must follow Pacemaker's choice.
+        if not node.host.is_running or node.host.stack is not Stack.UP:
+            return False
+        owner = self.locate(self.addresses[0]) if self.plan.options.is_cloned else None
+        return owner is None or self.pacemaker.has_given_up_on(node.host, owner.host)
 
     # The operator's actions.
 
@@ -277,7 +288,7 @@ class World:
 def open_world(plan: Plan, *, keep_timeline: bool = False) -> Iterator[World]:
     """Create a world whose nodes are booting, and end all of its tasks afterward."""
     # A simulated power loss never loses a finished write, so waiting for the real disk is useless.
-    with tempfile.TemporaryDirectory() as disks, mock.patch("os.fsync"):
+    with tempfile.TemporaryDirectory() as disks, mock.patch("os.fsync"), use_fast_copies():
         world = World(plan, disks, keep_timeline=keep_timeline)
         with mock.patch("eip_agent.tasks.log", world.log_agent), closing(world.loop):
             yield world

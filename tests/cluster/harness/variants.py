@@ -129,6 +129,13 @@ _DEFAULTS = replace(
     properties={"no-quorum-policy": ""},
     defaults={"resource-stickiness": "", "migration-threshold": ""},
 )
+_CLONE = Variant(
+    ClonedNginx,
+    size=3,
+    properties={"no-quorum-policy": "stop"},
+    followed_resource="nginx-clone",
+    placement=["constraint colocation add eip with nginx-clone"],
+)
 _REDIS = _Fenced(
     Redis,
     defaults={"resource-stickiness": "100", "migration-threshold": "INFINITY"},
@@ -192,12 +199,11 @@ VARIANTS: Mapping[str, Variant] = {
             "constraint order promote db-clone then start service",
         ],
     ),
-    "clone": Variant(
-        ClonedNginx,
-        size=3,
-        properties={"no-quorum-policy": "stop"},
-        followed_resource="nginx-clone",
-    ),
+    "clone": _CLONE,
+    "five-clone": replace(_CLONE, size=5),
+    "fenced-clone": replace(_CLONE, size=2, has_fencing=True),
+    "long-token-clone": replace(_CLONE, token_ms=30_000),
+    "long-token-web": replace(_WEB, token_ms=30_000),
     "slow-clone": Variant(
         ClonedSlowService,
         followed_resource="app-clone",

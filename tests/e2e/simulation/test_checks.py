@@ -18,6 +18,7 @@ from eip_arbiter.health.outages import Outage
 from eip_arbiter.ports import Conflict, Ec2Error
 from eip_contract.state import Membership
 
+from tests.e2e.simulation.test_known_defects import FIXES
 from tests.simulation.checks import Check
 from tests.simulation.episodes import run_episode
 from tests.simulation.faults import Fault
@@ -392,4 +393,5 @@ def test_defect_fails_its_checks(defect: str) -> None:
 
 
 def test_every_check_has_a_defect() -> None:
-    assert set().union(*(checks for _, _, checks in ALL_DEFECTS.values())) == set(Check)
+    planted = set().union(*(checks for _, _, checks in ALL_DEFECTS.values()))
+    assert planted | {fix.check for fix in FIXES.values()} == set(Check)

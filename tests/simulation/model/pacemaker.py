@@ -1,9 +1,10 @@
-"""A model of Corosync and Pacemaker, which run one service: a primitive or a group.
+"""A model of Corosync and Pacemaker, which run one service: a primitive, a group or a clone.
 
 `manager` shows this model to the agent. The model has these properties of the real programs:
 
 - A broken link is visible before the membership changes. In between, no message is delivered, so
   nothing is scheduled, the CIB accepts no change, and its status is outdated.
+- Each node notices a broken link at its own time, up to 30% of the token timeout after its peer.
 - Without fencing, each partition runs the service unless it lacks quorum and must stop.
 - In a merge, the CIB with the highest epoch wins, and its scores decide which instance stops.
 - With fencing, nothing starts while a node is unclean. A fenced node can stay powered on.
@@ -156,6 +157,7 @@ class Options:
         start_seconds: How long the last part takes to start.
         stickiness: The score that keeps the service on its node.
         stops_without_quorum: True for `no-quorum-policy=stop`, and False for `ignore`.
+        is_cloned: Whether the service is a clone, which runs on every node that may run it.
     """
 
     parts: tuple[str, ...] = ("web",)
@@ -164,6 +166,7 @@ class Options:
     stickiness: int = 100
     stops_without_quorum: bool = True
     fencing: Fencing = "none"
+    is_cloned: bool = False
 
 
 class Pacemaker:
@@ -377,6 +380,17 @@ class Pacemaker:
         """Return True unless a partition must stop its resources for lack of quorum."""
         return self.has_quorum(partition) or not self.options.stops_without_quorum
 
+    def has_given_up_on(self, host: Host, peer: Host) -> bool:
+        """Return True if a host's partition may run resources, and shows no service on a peer.
+
+        Only then would Pacemaker move an `awseip` that follows a clone from the peer to the host.
+        """
+        partition = host.partition
+        if partition is None or not self.may_run_resources(partition):
+            return False
+        is_shown = set(partition.states.get(peer.name, {}).values()) == {"started"}
+        return not is_shown and peer not in self.list_unclean(partition)
+
     def wake(self) -> None:
         """Let each partition record its status and run its scheduler soon."""
         for partition in dict.fromkeys(host.partition for host in self.hosts):
@@ -425,22 +439,26 @@ class Pacemaker:
                 return
         if not is_managed:
             return
-        target = self._choose_node(partition)
+        targets = self._choose_nodes(partition)
         to_stop = [
             host
             for host in partition.members
-            if host.is_active and (host is not target or "failed" in host.states.values())
+            if host.is_active and (host not in targets or "failed" in host.states.values())
         ]
         for host in to_stop:
             part = next(part for part in reversed(host.states) if host.states[part] != "stopped")
             self._begin_operation(host, part, "stopping", self._rng.uniform(*STOP_SECONDS))
-        if target and not to_stop and not self.list_unclean(partition):
+        if to_stop or self.list_unclean(partition):
+            return
+        for target in targets:
             stopped = [part for part, state in target.states.items() if state == "stopped"]
             if stopped:
                 seconds = self.options.start_seconds if len(stopped) == 1 else 0.1
                 self._begin_operation(target, stopped[0], "starting", seconds)
 
-    def _choose_node(self, partition: Partition) -> Host | None:
+    def _choose_nodes(self, partition: Partition) -> list[Host]:
+        if not self.may_run_resources(partition):
+            return []
         cib = partition.members[0].cib
         active = [host for host in partition.members if host.is_active]
         # Stickiness does not apply to a resource that is active on multiple nodes.
@@ -455,7 +473,7 @@ class Pacemaker:
             for host in partition.members
             if self.is_allowed(host, cib) and (cib.move is None or cib.move[1] == host.name)
         ]
-        return max(allowed, key=rank, default=None) if self.may_run_resources(partition) else None
+        return allowed if self.options.is_cloned else sorted(allowed, key=rank)[-1:]
 
     def _begin_operation(self, host: Host, part: str, state: str, seconds: float) -> None:
         def finish() -> None:

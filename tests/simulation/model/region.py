@@ -129,7 +129,7 @@ class Region:
 
         self._dependencies = Dependencies(arbiter, table, ec2, sleep=sleep)
         self._reconciler = Reconciler(arbiter, ec2, table, lambda _: None, sleep, FakeMailer())
-        loop.at(RECONCILER_INTERVAL_SECONDS * rng.random(), self._run_reconciler)
+        loop.at(RECONCILER_INTERVAL_SECONDS * rng.random(), self._repeat_reconciler)
 
     def put_report(self, report: NodeReport, delay_seconds: float = 0.0) -> None:
         """Accept a report on the bus. Lambda does not retry a report."""
@@ -171,6 +171,10 @@ class Region:
         last_check = self.store.checks.get(cluster_id, CheckResult())
         return dict(format_summary(self._dependencies.checker.check_cluster(state, last_check)))
 
+    def run_reconciler(self) -> None:
+        """Start one invocation of the reconciler."""
+        self._invoke(self._reconciler, {}, RECONCILER_SECONDS, lambda _: None)
+
     def draw_metadata_lag(self) -> float:
         """Return how many seconds instance metadata takes to show a change in EC2."""
         return self.rng.uniform(0.2, MAX_METADATA_LAG_SECONDS)
@@ -184,9 +188,9 @@ class Region:
         offset = invocation.clock_offset if invocation else 0.0
         return int((self.loop.now + EPOCH_SECONDS + offset) * 1000)
 
-    def _run_reconciler(self) -> None:
-        self.loop.at(RECONCILER_INTERVAL_SECONDS, self._run_reconciler)
-        self._invoke(self._reconciler, {}, RECONCILER_SECONDS, lambda _: None)
+    def _repeat_reconciler(self) -> None:
+        self.loop.at(RECONCILER_INTERVAL_SECONDS, self._repeat_reconciler)
+        self.run_reconciler()
 
     def _publish(self, event: lambda_runtime.Event, delay_seconds: float, *, retries: int) -> None:
         """Publish an event on the bus, which may drop, delay or duplicate it."""

@@ -47,6 +47,24 @@ def test_resource_that_also_runs_on_the_holder_is_claimed_when_the_holder_is_unr
     assert node.run(0).report.pending_claims == ("eip",)
 
 
+def test_claim_of_a_clone_is_only_as_old_as_the_absence_of_the_holder() -> None:
+    node = Node()
+    node.place(n1="started", n2="started")
+    node.run(60).place(n1="started")
+    assert node.run(0).run(2).resource.for_ms == 2_000
+
+
+@pytest.mark.parametrize(("stops_without_quorum", "claims"), [(True, ()), (False, ("eip",))])
+def test_node_without_quorum_claims_the_ip_only_if_it_may_keep_the_resource(
+    stops_without_quorum: bool, claims: tuple[str, ...]
+) -> None:
+    node = Node().run(1)
+    node.lose()
+    node.place(n1="started")
+    node.set_cluster(quorate=False, stops_without_quorum=stops_without_quorum)
+    assert node.run(1).report.pending_claims == claims
+
+
 def test_replacement_instance_claims_the_ip_from_its_namesake() -> None:
     node = Node()
     node.set_report(N2, node_name="n1")

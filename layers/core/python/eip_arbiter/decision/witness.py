@@ -60,6 +60,17 @@ def find_testimony(state: ClusterState, node: Node, resource: str, now_ms: int) 
     return None
 
 
+def is_seen_by_quorate_peer(
+    state: ClusterState, node: Node, resource: str, since_ms: int, now_ms: int
+) -> bool:
+    """Return True if a peer with sole quorum has seen `node` run the resource after `since_ms`."""
+    return _is_identified_by_name(state, node) and any(
+        liveness.can_reach(peer, node) and node.name in liveness.get_active_nodes(peer, resource)
+        for observed_at_ms, peer in list_observers(state, resource, now_ms)
+        if observed_at_ms > since_ms and peer.report and peer.report.has_sole_quorum
+    )
+
+
 def list_observers(state: ClusterState, resource: str, now_ms: int) -> list[tuple[int, Node]]:
     """Return the possible witnesses with the times of their observations, newest first."""
     observers = [
