@@ -61,7 +61,7 @@ def test_majority_does_not_wait_for_a_rival_that_must_stop_without_quorum() -> N
 
 @pytest.mark.parametrize(
     ("report_fault", "reconciler_at"),
-    [(Fault("dropped_reports", 34, 40), 46), (Fault("delayed_reports", 0, 74, 1, 0.8), 55)],
+    [(Fault("dropped_reports", 34, 40), 43), (Fault("delayed_reports", 0, 74, 1, 0.8), 55)],
     ids=["old claim", "late witness"],
 )
 def test_reconciler_does_not_return_the_ip_to_a_dead_node(
@@ -76,7 +76,8 @@ def test_reconciler_does_not_return_the_ip_to_a_dead_node(
         last_report = active.agent.shared.snapshot.outgoing
         while active.agent.shared.snapshot.outgoing is last_report:
             world.step()
-        world.loop.at(reconciler_at, world.region.run_reconciler)
+        for lag_seconds in range(4):  # EC2 shows the move only after a random time.
+            world.loop.at(reconciler_at + lag_seconds, world.region.run_reconciler)
         outcome = run_episode(world, (report_fault, Fault("power_loss", 31, 43)))
         assert not world.verdicts.violations
     assert (outcome.serving_at_end, outcome.moves) == ("n2", 1)
