@@ -103,6 +103,9 @@ def test_short_partitions_leave_ip_on_a_node_whose_agent_is_dead(cluster: Cluste
         cluster.observe(7)
         cluster.machines.heal()
         cluster.observe(12)
+        # Pacemaker can record a failure if the partitions merge while the instance is stopping.
+        cluster.run("crm_resource --cleanup")
+        cluster.wait(lambda: cluster.has_expected_instances(cluster.active), "all instances run")
     restart_active_agent(cluster)
 
 
