@@ -1,7 +1,7 @@
 #!/bin/sh
-# Turn a new Debian instance into a node of the two-node example cluster. This script is installed
-# with the agent. The user data in examples/cluster/template.yaml installs the agent and runs the
-# script once.
+# Turn a new Debian instance into a node of the two-node example cluster. Only the installer
+# eip-agent-example.sh contains this script. The user data in examples/cluster/template.yaml runs
+# that installer, and then runs the script once.
 #
 #   example-cluster-bootstrap all          Run all of the following steps in order.
 #   example-cluster-bootstrap install      Install any missing packages, and protect instance metadata.

@@ -17,11 +17,11 @@ Parameters:
   AgentInstallerUrl:
     Type: String
     AllowedPattern: "https?://[A-Za-z0-9._~:/?#@!$&()*+,;=%-]+"
-    Description: URL from which the nodes download eip-agent.sh at first boot, such as a presigned S3 URL
+    Description: URL from which the nodes download eip-agent-example.sh at first boot, such as a presigned S3 URL
   AgentInstallerSha256:
     Type: String
     AllowedPattern: "[0-9a-f]{64}"
-    Description: SHA-256 checksum of eip-agent.sh. The nodes reject a download that does not match
+    Description: SHA-256 checksum of eip-agent-example.sh. The nodes reject a download that does not match
   AdminCidr:
     Type: String
     AllowedPattern: "[0-9]{1,3}(\\.[0-9]{1,3}){3}/[0-9]{1,2}"

@@ -67,7 +67,7 @@ class ExampleCluster:
 @pytest.fixture(scope="module")
 def installer() -> Iterator[tuple[str, str]]:
     """Serve the agent's installer over HTTP, and yield its URL and SHA-256 checksum."""
-    path = build_package("sh")
+    path = build_package("example")
     handler = partial(QuietHandler, directory=str(path.parent))
     with http.server.ThreadingHTTPServer((network.AWS_ADDRESS, PACKAGES_PORT), handler) as server:
         thread = threading.Thread(target=server.serve_forever)

@@ -195,7 +195,7 @@ def start_agent(cluster: RealCluster, name: str, env: Mapping[str, str] | None =
 
 
 def build_package(kind: str = "deb") -> Path:
-    """Build the Debian package ("deb") or the installer ("sh"), and return its path."""
+    """Build the package ("deb") or the example's installer ("example"), and return its path."""
     build = [sys.executable, str(ROOT / "node_agent/packaging/build.py"), "--only", kind]
     folder = str(sandbox.STATE / "packages")
     process = subprocess.run([*build, folder], check=True, capture_output=True, text=True)

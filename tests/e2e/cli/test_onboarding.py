@@ -514,7 +514,7 @@ def test_install_command_verifies_the_download_cleans_up_and_expires(
 ) -> None:
     result = run(*(arg for arg in join_args(web) if arg != "--json"))
     line, _, last = result.out.strip().splitlines()
-    assert last.startswith("Within an hour, paste the command above on i-")
+    assert last.startswith("Paste the command above on i-")
     path, mode, settings = run_on_node(line).stdout.removeprefix("by sudo\n").split(" ", 2)
     assert (mode, Path(path).parent.exists()) == ("700", False)
     assert f"('cluster_id', '{web.id}')" in settings

@@ -15,6 +15,8 @@ from tests import ROOT
 from tests.e2e.deploy.emulator import SAM
 from tests.support.prerequisites import require
 
+PREVIOUS_RELEASE = "1fa479fe"
+"""The commit of version 0.6.0."""
 _AUTHOR = ("-c", "user.name=test", "-c", "user.email=test@eip-arbiter.invalid")
 
 
@@ -69,6 +71,16 @@ def clone_working_tree(folder: Path) -> Path:
         else:
             (folder / name).unlink(missing_ok=True)
     commit(folder)
+    return folder
+
+
+def export_previous_release(folder: Path) -> Path:
+    """Write the source code of the previous release to a new folder, and return the folder."""
+    command = ["git", "-C", str(ROOT), "archive", PREVIOUS_RELEASE]
+    archive = subprocess.run(command, capture_output=True, check=False, timeout=60)
+    require("the Git history (git fetch --unshallow)", available=archive.returncode == 0)
+    folder.mkdir()
+    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True, timeout=60)
     return folder
 
 

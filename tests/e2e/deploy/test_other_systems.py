@@ -1,10 +1,11 @@
-"""Tests for a workstation that has a source archive, but no Linux, git or dpkg."""
+"""Tests for a workstation that lacks Linux, git, dpkg or a supported version of Python."""
 
 from __future__ import annotations
 
 import os
 import shutil
 import subprocess
+import sys
 import zipfile
 from pathlib import Path
 
@@ -67,3 +68,33 @@ def test_installer_builds_with_only_python(project: Path) -> None:
 
 def test_debian_package_build_names_the_missing_program(project: Path) -> None:
     assert run(project, *BUILD, "--only=deb", status=1).startswith("dpkg-deb is missing")
+
+
+@pytest.mark.parametrize(("stamp", "minor"), [(".venv/.dev", 15), (".venv-sam/.ok", 10)])
+def test_unsupported_python_is_refused_and_the_suggested_retry_works(
+    tmp_path: Path, stamp: str, minor: int
+) -> None:
+    project, programs = tmp_path / "project", tmp_path / "bin"
+    (project / "tools/requirements").mkdir(parents=True)
+    shutil.copy(ROOT / "Makefile", project)
+    for name in ("dev", "sam"):
+        (project / f"tools/requirements/{name}.txt").touch()
+    programs.mkdir()
+    for name in ("echo", "make", "touch"):
+        (programs / name).symlink_to(str(shutil.which(name, path=os.defpath)))
+    (programs / "python3.13").symlink_to(Path(sys.executable).resolve())
+    fake_python = programs / "python3"
+    fake_python.write_text(
+        f'#!/bin/sh\nexec python3.13 -c "import sys; sys.version_info = (3, {minor}); $2"\n'
+    )
+    fake_python.chmod(0o755)
+
+    error = run(project, "make", stamp, status=2)
+    environment = (project / stamp).parent
+    assert not environment.exists()
+
+    # An earlier version of the Makefile may have left an environment with that Python.
+    (environment / "bin").mkdir(parents=True)
+    (environment / "bin/python").symlink_to(fake_python)
+    run(project, *error.splitlines()[0].partition("Run: ")[2].split())
+    assert (project / stamp).exists()

@@ -52,7 +52,7 @@ AWS_CUSTOM_COMMANDS = {
 }  # fmt: skip
 """The options that the AWS CLI adds to the API, and that are therefore unknown to botocore."""
 BUILD_OUTPUTS = {
-    "dist/eip-agent.sh",
+    "dist/eip-agent-example.sh",
     f"dist/release/eip_arbiter-{__version__}-py3-none-any.whl",
     "dist/release/stack",
     "dist/release/stack/template.yaml",
