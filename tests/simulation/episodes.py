@@ -241,7 +241,9 @@ class _EpisodeRun:
     def _check_deadlines(self, fault: Fault) -> None:
         world, outcome, effect = self._world, self._outcome, self._find_effect(fault)
         details = f"{fault.kind}: {outcome}"
-        limit = 0 if effect in (Effect.NONE, Effect.DRIFT) else 1
+        # The arbiter adopts a manual move to another instance of a clone, which counts as a move.
+        is_repair = effect is Effect.DRIFT and not world.plan.options.is_cloned
+        limit = 0 if effect is Effect.NONE or is_repair else 1
         self._require(Check.ONE_MOVE_PER_FAULT, outcome.moves <= limit, details)
         if effect is Effect.NONE:
             self._require(Check.NO_NEEDLESS_DOWNTIME, not outcome.downtime_seconds, details)
