@@ -12,8 +12,8 @@ packages="$packages corosync-qdevice corosync-qnetd"
 # The services and the fence agent of the real-cluster scenarios. fence_aws needs boto3 and requests.
 packages="$packages fence-agents mariadb-server nginx postgresql python3-boto3 python3-requests"
 packages="$packages redis-server resource-agents-paf"
-# The agent's packages and the Ansible role
-packages="$packages dnf gnupg lintian man-db python3-apt rpm rpmlint"
+# The agent's packages
+packages="$packages gnupg lintian man-db rpm rpmlint"
 # The tests on other Debian releases
 packages="$packages debootstrap"
 # The dashboard's browser tests

@@ -11,6 +11,7 @@ from eip_agent.pacemaker.acls import GRANT_COMMAND
 from tests.cluster.harness import IP_RESOURCE
 from tests.cluster.harness.cluster import Cluster
 from tests.cluster.harness.scenario import ONE_MOVE, scenario
+from tools.lab.cluster.systemd_node import SystemdNode
 from tools.lab.deployment import CLUSTER_ID
 
 
@@ -22,9 +23,10 @@ def join(cluster: Cluster) -> None:
     assert process.returncode == 0
     for node in cluster.nodes:
         cluster.machines.shell(node, json.loads(process.stdout)["line"])
-        # The nodes do not run systemd, so the installer skips these two steps.
-        cluster.run("systemctl enable eip-agent.service", node)
-        cluster.start_agent(node)
+        # Without systemd, the installer skips these two steps.
+        if not isinstance(cluster.machines.node(node), SystemdNode):
+            cluster.run("systemctl enable eip-agent.service", node)
+            cluster.start_agent(node)
 
 
 def leave(cluster: Cluster) -> None:
@@ -80,6 +82,24 @@ def test_cluster_joins_and_leaves_without_a_gap(cluster: Cluster) -> None:
 
     # The restored resource agent moves the IP again.
     cluster.switch_over()
+
+
+@scenario("hardened", migrates_from="awseip", downtime_seconds=40, moves=2, restarts=2)
+@scenario(
+    "hardened-udpu", migrates_from="eip", downtime_seconds=80, moves=2, restarts=2, fenced_nodes=1
+)
+def test_real_units_support_migration_switchover_and_power_loss(cluster: Cluster) -> None:
+    with cluster.expect_no_gap():
+        join(cluster)
+        cluster.run("umask 077; eip-agent setup --yes", cluster.active)
+        cluster.has_arbiter = True
+        cluster.wait_until_ready()
+    cluster.switch_over()
+    cluster.wait_until_unbanned()
+    cluster.wait_until_ready()
+    cluster.power_off(cluster.active)
+    cluster.wait_until_served(cluster.standby)
+    assert cluster.run("systemctl show --value -p NRestarts eip-agent").strip() == "0"
 
 
 @scenario("web", migrates_from="awseip", down_alerts=0)

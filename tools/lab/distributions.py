@@ -2,8 +2,10 @@
 
 debootstrap installs each release, with its own version of Pacemaker, in a cached directory.
 Commands run there in separate mount, process and network namespaces. The package is also tested
-under the release's systemd. The scenarios in tests/cluster do not use systemd, but start the agent
-like its unit does. pytest's output is written to srv/pytest.log in the release's directory.
+under the release's systemd. The tests of `setup` and of Pacemaker's tools run too, because those
+tools differ between versions. Debian 13 (trixie) has Pacemaker 3.
+
+pytest's output is written to srv/pytest.log in the release's directory.
 """
 
 from __future__ import annotations
@@ -86,6 +88,7 @@ class Release:
             (self.root / "usr/sbin/policy-rc.d").chmod(0o755)
             (self.root / "bootstrap-complete").touch()
         needed = [*sandbox.list_debian_packages(), *FILE_BY_PACKAGE, "nftables", "python3-requests"]
+        needed += ["crmsh", "libxml2-utils"]  # The tests of setup use both cluster shells.
         if self.name != "bookworm":  # Later releases have a package for each fence agent.
             needed[needed.index("fence-agents")] = "fence-agents-aws"
         install = ["apt-get", "install", "-y", "-qq", "--no-install-recommends"]
@@ -147,7 +150,7 @@ def _run(
 def check_release(
     release: Release, old: Path, new: Path, pytest_options: Sequence[str]
 ) -> Iterator[tuple[str, str]]:
-    """Test the package and run tests/cluster. Yield each step's name and result."""
+    """Test the package, Pacemaker's tools and real clusters. Yield each step's name and result."""
     for package in (old, new):
         shutil.copy(package, release.root / "srv")
     steps = {
@@ -166,13 +169,13 @@ def check_release(
     yield from check_with_systemd(release, old, new)
     release.run(["make", "-C", f"/{PROJECT}", ".venv/.dev"], seconds=900, network=True)
     # With CI=true, a missing package fails the tests instead of skipping them.
-    pytest = "env CI=true .venv/bin/python -m pytest tests/cluster"
+    pytest = "env CI=true .venv/bin/python -m pytest tests/e2e/pacemaker tests/cluster"
     script = f'cd /{PROJECT} && exec {pytest} "$@" > /{PYTEST_LOG} 2>&1'
     result = release.run(
         ["sh", "-c", script, "sh", *pytest_options], seconds=_PYTEST_TIMEOUT_SECONDS
     )
     outcome = "passed" if result.returncode == 0 else f"FAILED: see {release.root / PYTEST_LOG}"
-    yield "real clusters", outcome
+    yield "Pacemaker's tools and real clusters", outcome
 
 
 def check_with_systemd(release: Release, old: Path, new: Path) -> Iterator[tuple[str, str]]:

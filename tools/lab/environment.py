@@ -17,6 +17,7 @@ from pathlib import Path
 
 from tools.lab.cluster import network, sandbox
 from tools.lab.cluster.network import AWS_ADDRESS, get_aws_mac
+from tools.lab.cluster.node import Node
 from tools.lab.cluster.real import RealCluster
 from tools.lab.deployment import CLUSTER_ID, ROOT, build_agent_config
 from tools.lab.emulator.cloud import AwsEmulator
@@ -101,6 +102,8 @@ def real_cluster(
     overlays: Mapping[str, str] | None = None,
     tables: int = 3,
     layout: Layout = LAYOUTS["dual-stack"],
+    node_class: type[Node] = Node,
+    transport: str = "knet",
 ) -> Iterator[Environment]:
     """Start the AWS emulator and a cluster that has no agents and no resources yet.
 
@@ -115,6 +118,8 @@ def real_cluster(
         overlays: The overlay IPs by resource name.
         tables: The number of route tables for each overlay IP.
         layout: How the nodes reach AWS.
+        node_class: The kind of machine.
+        transport: Corosync's transport.
     """
     worlds: list[World] = []
 
@@ -136,6 +141,8 @@ def real_cluster(
         defaults={**RESOURCE_DEFAULTS, **(defaults or {})},
         has_quorum_device=has_quorum_device,
         at_boot=boot,
+        node_class=node_class,
+        transport=transport,
     )
     work_dir = sandbox.STATE / "aws"
     parameters = {"EnableOverlayIps": "true"} if overlays else {}

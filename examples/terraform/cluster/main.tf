@@ -1,11 +1,27 @@
-# Tags the resources of one Pacemaker cluster for the arbiter, and grants permissions to the nodes.
+# Tags the resources of one Pacemaker cluster for the arbiter. The module owns nothing that clusters can share,
+# so the node policy's attachment and the tag "eip-arbiter:routes" belong to the user's configuration.
 
 terraform {
-  required_version = ">= 1.3"
+  required_version = ">= 1.7"
   required_providers {
     aws = {
       source  = "hashicorp/aws"
       version = ">= 3.39"
+    }
+  }
+}
+
+data "aws_cloudformation_stack" "arbiter" {
+  name = var.stack
+
+  lifecycle {
+    precondition {
+      condition     = length(var.addresses) + length(var.overlay_ips) > 0
+      error_message = "Specify at least one address in addresses or overlay_ips."
+    }
+    postcondition {
+      condition     = can(self.outputs["NodePolicyArn"])
+      error_message = "${var.stack} is not a stack of EIP Arbiter."
     }
   }
 }
@@ -30,8 +46,7 @@ locals {
       id = address.allocation_id
       tags = merge(
         local.cluster,
-        # The event bus has the same name as the stack.
-        { "eip-arbiter:resource" = resource, "eip-arbiter:stack" = var.arbiter.bus_name },
+        { "eip-arbiter:resource" = resource, "eip-arbiter:stack" = var.stack },
         { for option, value in address.options : "eip-arbiter:${option}" => value },
       )
     } },
@@ -39,15 +54,10 @@ locals {
       for name, id in address.route_tables : "route table ${name} of ${resource}" => {
         id = id
         tags = {
-          "eip-arbiter:route:${address.destination}" = "${var.cluster_id} resource=${resource} stack=${var.arbiter.bus_name}"
+          "eip-arbiter:route:${address.destination}" = "${var.cluster_id} resource=${resource} stack=${var.stack}"
         }
       }
     }]...),
-    # A route table gets this tag only once, even if several overlay IPs use the table.
-    { for name, id in merge(values(var.overlay_ips)[*].route_tables...) : "route table ${name}" => {
-      id   = id
-      tags = { "eip-arbiter:routes" = "yes" }
-    } },
   )
   tags = merge([
     for label, resource in local.tagged : {
@@ -56,7 +66,7 @@ locals {
   ]...)
 }
 
-resource "aws_ec2_tag" "arbiter" {
+resource "aws_ec2_tag" "cluster" {
   for_each = local.tags
 
   resource_id = each.value.id
@@ -64,27 +74,18 @@ resource "aws_ec2_tag" "arbiter" {
   value       = each.value.value
 }
 
-resource "aws_iam_role_policy_attachment" "nodes" {
-  role       = var.node_role
-  policy_arn = var.arbiter.node_policy_arn
-
+# Version 0.6.0 also owned the shared resources. Terraform must forget them without deleting them, and can only
+# do that for all tags together. Creating an existing tag again changes nothing.
+removed {
+  from = aws_ec2_tag.arbiter
   lifecycle {
-    precondition {
-      condition     = length(var.addresses) + length(var.overlay_ips) > 0
-      error_message = "Specify at least one address in addresses or overlay_ips."
-    }
+    destroy = false
+  }
+}
 
-    # Newer providers treat the stack's outputs as unknown while a plan changes the stack. Terraform would
-    # then detach the policy for the duration of the update, and the nodes could not report.
-    ignore_changes = [policy_arn]
-
-    postcondition {
-      condition     = self.policy_arn == var.arbiter.node_policy_arn
-      error_message = <<-TEXT
-        The policy on the nodes' role does not belong to this EIP Arbiter stack. To replace the policy, run
-        this command with your module's name:
-        terraform apply -replace=module.NAME.aws_iam_role_policy_attachment.nodes
-      TEXT
-    }
+removed {
+  from = aws_iam_role_policy_attachment.nodes
+  lifecycle {
+    destroy = false
   }
 }

@@ -3,9 +3,9 @@ output "agent_conf" {
   value       = <<-CONF
     [agent]
     cluster_id = ${var.cluster_id}
-    bus = ${var.arbiter.bus_name}
-    table = ${var.arbiter.table_name}
-    function_url = ${var.arbiter.function_url}
+    bus = ${data.aws_cloudformation_stack.arbiter.outputs["BusName"]}
+    table = ${data.aws_cloudformation_stack.arbiter.outputs["TableName"]}
+    function_url = ${data.aws_cloudformation_stack.arbiter.outputs["FunctionUrl"]}
     resources = ${join(", ", concat(keys(var.addresses), keys(var.overlay_ips)))}
     fallback = ${local.has_fallback ? "on" : "off"}
   CONF

@@ -1,11 +1,7 @@
-variable "arbiter" {
-  description = "The control-plane module, or an object with the same stack outputs."
-  type = object({
-    bus_name        = string
-    table_name      = string
-    function_url    = string
-    node_policy_arn = string
-  })
+variable "stack" {
+  description = "The name of the arbiter's stack, which SAM or Terraform may have created."
+  type        = string
+  default     = "eip-arbiter"
 }
 
 variable "cluster_id" {
@@ -72,7 +68,7 @@ variable "overlay_ips" {
   default = {}
 
   validation {
-    # The tag that allows the arbiter to change a route table is created once for each name.
+    # The fallback's policy lists one route table for each name.
     condition = alltrue([for name in distinct(flatten([for address in values(var.overlay_ips) : keys(address.route_tables)])) :
     length(distinct([for address in values(var.overlay_ips) : address.route_tables[name] if contains(keys(address.route_tables), name)])) == 1])
     error_message = "The same name refers to different route tables. Give each route table a unique name."

@@ -1,3 +1,9 @@
+output "name" {
+  description = "The stack's name, for the cluster module."
+  # Unlike the name, the ID is unknown until the stack exists, so the cluster module waits for the stack.
+  value = split("/", aws_cloudformation_stack.arbiter.id)[1]
+}
+
 output "bus_name" {
   description = "The event bus that the nodes report to."
   value       = aws_cloudformation_stack.arbiter.outputs["BusName"]
@@ -14,7 +20,7 @@ output "function_url" {
 }
 
 output "node_policy_arn" {
-  description = "The IAM policy for the nodes' role. The cluster module attaches it."
+  description = "The IAM policy for the nodes' role."
   value       = aws_cloudformation_stack.arbiter.outputs["NodePolicyArn"]
 }
 

@@ -17,10 +17,27 @@ module "control_plane" {
   parameters = { NotifyEmail = "sre@example.com" }
 }
 
+# Attach the policy once for each role, however many clusters use that role.
+resource "aws_iam_role_policy_attachment" "eip_arbiter" {
+  role       = "my-node-role"
+  policy_arn = module.control_plane.node_policy_arn
+
+  lifecycle {
+    # The stack's outputs are unknown while a plan changes the stack. Terraform would then detach the policy
+    # for the duration of the update, and the nodes could not report.
+    ignore_changes = [policy_arn]
+
+    postcondition {
+      condition     = self.policy_arn == module.control_plane.node_policy_arn
+      error_message = "The role has another stack's policy. Run: terraform apply -replace=aws_iam_role_policy_attachment.eip_arbiter"
+    }
+  }
+}
+
 module "web" {
   source = "../cluster"
 
-  arbiter    = module.control_plane
+  stack      = module.control_plane.name
   cluster_id = "web"
   node_role  = "my-node-role"
   nodes = {

@@ -28,7 +28,9 @@ from tests.cluster.harness.services.web import (
     UnmanagedNginx,
 )
 from tests.cluster.harness.stock_agents import STOCK_AGENTS
+from tools.lab.cluster.hardened_node import HardenedNode
 from tools.lab.cluster.network import AWS_INTERFACE
+from tools.lab.cluster.node import Node
 from tools.lab.deployment import OVERLAY_IP
 from tools.lab.emulator.connectivity import LAYOUTS
 from tools.lab.environment import FAKE_SYSTEMCTL, Environment, install_agents, real_cluster
@@ -78,6 +80,8 @@ class Variant:
         create_service: Returns the service, which is not installed yet.
         size: The number of nodes.
         token_ms: Corosync's token timeout. The default is Corosync's own.
+        transport: Corosync's transport.
+        has_systemd: True for hardened nodes that run the real units. They need `migrates_from`.
         properties: The cluster properties that differ from the reference setup.
         defaults: The resource defaults that differ from the reference setup. Here and in
             `properties`, an empty value stands for Pacemaker's own default.
@@ -100,6 +104,8 @@ class Variant:
     create_service: Callable[[Environment], Service]
     size: int = 2
     token_ms: int = 3000
+    transport: str = "knet"
+    has_systemd: bool = False
     properties: Mapping[str, str] = field(default_factory=dict)
     defaults: Mapping[str, str] = field(default_factory=dict)
     layout: str = "dual-stack"
@@ -163,6 +169,8 @@ VARIANTS: Mapping[str, Variant] = {
     "quorum-device": replace(_WEB, has_quorum_device=True, properties={"no-quorum-policy": "stop"}),
     "defaults": _DEFAULTS,
     "defaults-no-fallback": replace(_DEFAULTS, has_fallback=False),
+    "hardened": replace(_DEFAULTS, has_systemd=True),
+    "hardened-udpu": replace(_FENCED_WEB, has_systemd=True, transport="udpu"),
     "postgres": _Fenced(
         Postgres,
         defaults={"resource-stickiness": "10", "migration-threshold": "5"},  # As in PAF's guides.
@@ -265,6 +273,8 @@ def start_cluster(case: Case) -> Iterator[Cluster]:
             uses_primary_private_ip=bool(has_stock_agent) or not variant.has_private_ip_resource,
             overlays={followed: OVERLAY_IP} if variant.has_overlay_ip else None,
             tables=variant.size,
+            node_class=HardenedNode if variant.has_systemd else Node,
+            transport=variant.transport,
         ) as environment,
         contextlib.closing(ClientNetwork(environment)) as network,
         contextlib.ExitStack() as cleanup,
@@ -313,6 +323,8 @@ def _configure(cluster: Cluster, variant: Variant, case: Case) -> None:
         cluster.run_setup(cluster.nodes[0])
     if case.migrates_from:
         _remove_traces_of_arbiter(cluster.environment)
+        if not variant.has_systemd:
+            cluster.machines.install("/usr/local/bin/systemctl", FAKE_SYSTEMCTL, 0o755)
 
 
 def _install_service(cluster: Cluster, variant: Variant) -> None:
@@ -359,7 +371,6 @@ def _build_private_ip_resource(cluster: Cluster) -> str:
 def _remove_traces_of_arbiter(environment: Environment) -> None:
     """Remove the tags that the emulator has added, and prepare the nodes for the installer."""
     environment.world.make_unmanaged()
-    environment.cluster.install("/usr/local/bin/systemctl", FAKE_SYSTEMCTL, 0o755)
     # The installer keeps the settings that it finds.
     settings = f"[agent]\nendpoint_url = {environment.aws.endpoint_url}\n"
     environment.cluster.install("/etc/eip-agent/eip-agent.conf", settings)

@@ -413,7 +413,7 @@ def test_join_explains_terraform_before_it_changes_anything(run: Run, web: Clust
     result = run(*(arg for arg in join_args(web) if arg != "--yes"))
     assert read_setup(web) == {}
     assert "`terraform apply`" in result.err
-    page = (Path(__file__).parents[3] / "docs/deploy.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/terraform-and-ansible.md").read_text()
     ignore_tags = 'ignore_tags { key_prefixes = ["eip-arbiter:"] }'
     for advice in (ignore_tags, "managed_policy_arns", "inline_policy", "source_dest_check"):
         assert (advice in result.err, advice in page) == (True, True), advice

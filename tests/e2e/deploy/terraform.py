@@ -20,6 +20,9 @@ provider_installation {{
   dev_overrides {{
     "hashicorp/aws" = "{provider}"
   }}
+  filesystem_mirror {{
+    path = "{mirror}"
+  }}
 }}
 """
 _OVERRIDE = """
@@ -64,23 +67,23 @@ def _find_provider_folder() -> Path:
     return folders[0]
 
 
+def prepare_terraform(home: Path) -> dict[str, str]:
+    """Link Terraform into `home/bin`, and return the variables that select the local provider."""
+    provider, settings = _find_provider_folder(), home / "terraform.rc"
+    (home / "bin").mkdir(parents=True)
+    (home / "bin/terraform").symlink_to(str(shutil.which("terraform")))
+    settings.write_text(_SETTINGS.format(provider=provider, mirror=provider.parents[4]))
+    return {"HOME": str(home), "TF_CLI_CONFIG_FILE": str(settings), "CHECKPOINT_DISABLE": "1"}
+
+
 class Terraform:
     """A temporary copy of examples/terraform in which Terraform commands can run."""
 
-    def __init__(self, folder: Path) -> None:
-        provider = _find_provider_folder()
-        folder.mkdir(exist_ok=True)
-        settings = folder / "settings"
-        settings.write_text(_SETTINGS.format(provider=provider))
+    def __init__(self, folder: Path, **variables: str) -> None:
+        self._environment = {"PATH": os.environ["PATH"], **prepare_terraform(folder), **variables}
         self.examples = folder / "examples"
         shutil.copytree(ROOT / "examples/terraform", self.examples)
         self._example = self.examples / "example"
-        self._environment = {
-            "PATH": os.environ["PATH"],
-            "HOME": str(folder),
-            "TF_CLI_CONFIG_FILE": str(settings),
-            "CHECKPOINT_DISABLE": "1",
-        }
         self.run("get")  # Load the modules. With a local provider, `init` is unnecessary.
 
     def configure(self, url: str, region: str, bucket: str, ids: list[str], address: str) -> None:
@@ -102,8 +105,7 @@ class Terraform:
         assert result.returncode == status, result.stdout + result.stderr
         return result.stdout + result.stderr
 
-    def get_outputs(self) -> dict[str, str]:
-        """Return the outputs of the example configuration."""
-        return {
-            name: value["value"] for name, value in json.loads(self.run("output", "-json")).items()
-        }
+    def get_outputs(self, cwd: str = "example") -> dict[str, str]:
+        """Return the outputs of the configuration in the directory `cwd`."""
+        outputs = json.loads(self.run("output", "-json", cwd=cwd))
+        return {name: output["value"] for name, output in outputs.items()}

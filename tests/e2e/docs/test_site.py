@@ -36,9 +36,11 @@ def test_front_page_links_to_every_page(site: Path) -> None:
 
 
 def test_linked_source_file_is_copied_into_the_site(site: Path) -> None:
-    page = (site / "docs/deploy.html").read_text()
-    (path,) = re.findall(r'href="\.\./(_downloads/\w+/site\.yml)"', page)
-    assert (site / path).read_bytes() == (ROOT / "examples/ansible/site.yml").read_bytes()
+    page = (site / "docs/security.html").read_text()
+    (path,) = re.findall(r'href="\.\./(_downloads/\w+/service-control-policy\.json)"', page)
+    assert (site / path).read_bytes() == (
+        ROOT / "examples/service-control-policy.json"
+    ).read_bytes()
 
 
 def test_pages_load_no_external_resources(site: Path) -> None:

@@ -1,7 +1,8 @@
-"""Tests that run the Ansible role in a container with a real systemd.
+"""Tests that run the Ansible role, installed from Git, on two containers with a real systemd.
 
-No cluster runs here. tests/cluster covers `eip-agent setup`, and a fake shows how the role
-calls that command and handles its results. The tests share the container and run in file order.
+The installer and the agent's unit are real. The AWS CLI, `crm_resource`, `eip-agent status` and
+`eip-agent setup` are fakes, and tests/cluster/test_terraform_and_ansible.py covers the real ones.
+The tests share the containers and run in file order.
 """
 
 from __future__ import annotations
@@ -11,276 +12,202 @@ import os
 import re
 import shutil
 import subprocess
-import sys
 from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import pytest
+from eip_agent import __version__
+from eip_arbiter_cli.fallback_policy import get_policy_name
 
 from tests import ROOT
-from tests.e2e.packages.conftest import Packages
-from tests.e2e.packages.distributions import FORCE_DEBIAN, create_rpm_database
-from tests.e2e.signing import KEY, create_gnupg_home
+from tests.e2e.packages.test_lifecycle import CONFIG
+from tests.support.ansible import GIT_ADDRESS, PROGRAMS, prepare_control_node, write_program
 from tests.support.prerequisites import require
 from tools.lab.systemd_container import SYSTEMD, SystemdContainer
 
 pytestmark = pytest.mark.timeout(600)
 
-ENVIRONMENT = ROOT / ".venv-e2e"
-EXAMPLE = ROOT / "examples/ansible"
-UNNEEDED_PACKAGES = (
-    "ansible_test",
-    "ansiblelint",
-    "black*",
-    "blib2to3",
-    "awscli",
-    "boto*",
-    "ministack*",
-    "samtranslator",
-    "pip",
-    "setuptools",
-)
-SETTINGS = {
-    "eip_agent_package": "/srv/input/eip-agent_1.0.0_all.deb",
-    "eip_agent_cluster_id": "web",
-    "eip_agent_bus": "bus",
-    "eip_agent_table": "table",
-    "eip_agent_function_url": "none",
-    "eip_agent_settings": {"endpoints": "ipv4"},
-    "eip_agent_pacemaker": False,
+PLAYBOOK = "- {hosts: web, become: true, roles: [eip_arbiter.cluster.eip_agent]}"
+OUTPUTS = {"BusName": "bus", "TableName": "table", "FunctionUrl": "none", "NodePolicyArn": "arn"}
+AWS_RESPONSES = {
+    "Stacks": [
+        {
+            "StackName": "eip-arbiter",
+            "StackId": "arn:aws:cloudformation:eu-west-1:123456789012:stack/eip-arbiter/1",
+            "Outputs": [{"OutputKey": key, "OutputValue": value} for key, value in OUTPUTS.items()],
+        }
+    ],
+    "Reservations": [{"Instances": [{"IamInstanceProfile": {"Arn": "arn/nodes"}}]}],
+    "InstanceProfile": {"Roles": [{"RoleName": "nodes"}]},
+    "PolicyNames": [get_policy_name("eu-west-1", "web")],
+    "Tags": [
+        {"ResourceId": "eipalloc-1", "Key": "eip-arbiter:cluster", "Value": "web"},
+        {"ResourceId": "rtb-1", "Key": "eip-arbiter:route:pl-1", "Value": "web resource=vip"},
+        {"ResourceId": "rtb-1", "Key": "eip-arbiter:route:pl-2", "Value": "other resource=db"},
+    ],
 }
-PREPARE = """
-rm -r /var/lib/apt/lists  # On some hosts, apt takes seconds to reread these for every query.
-"""
-PACEMAKER_PLAYBOOK = """
-- hosts: all
-  gather_facts: false
-  environment: {PATH: "/srv/fake:/usr/bin", MESSAGE: "{{ message }}", STATUS: "{{ status }}"}
-  tasks:
-    - ansible.builtin.include_role: {name: eip_agent, tasks_from: pacemaker}
-"""
-"""A playbook with only the role's Pacemaker tasks. All of its hosts are the same container."""
-INSTALL_PLAYBOOK = """
-- hosts: all
-  gather_subset: ["!all", "!min", distribution, pkg_mgr]
-  vars: {eip_agent_install_skipped: true}
-  tasks:
-    - ansible.builtin.include_role: {name: eip_agent, tasks_from: install}
-"""
-"""A playbook with only the role's installation tasks, which does not restart the agent."""
-FAKE_SETUP = """#!/bin/sh
-echo "called: $*"; echo "$MESSAGE"
+"""The responses to all of the role's calls, merged into one."""
+FAKE_CRM_RESOURCE = "#!/bin/sh\n[ $3 = eip ] || [ $3 = vip ]\n"
+# Each preview of setup takes its exit status from the next line of /run/statuses.
+FAKE_AGENT = """#!/bin/sh
+[ "$1" != status ] || exec echo '{"resources": {"eip": {"is_location_current": true}}}'
+echo "$*" >> /run/calls
 [ "$2" != --yes ] || exit 0
-exit "$STATUS"
+status=$(head -n 1 /run/statuses); sed -i 1d /run/statuses
+exit "$status"
 """
 
 
-@pytest.fixture(scope="module")
-def ansible() -> Path:
-    """Return the Python interpreter for which Ansible is installed."""
-    python = ENVIRONMENT / "bin/python"
-    require(".venv-e2e (make .venv-e2e/.ok)", available=python.exists())
-    return python
+@dataclass
+class Site:
+    """A control node, and the containers n1 and n2."""
+
+    home: Path
+    environment: dict[str, str]
+    nodes: list[SystemdContainer]
+
+    def run(self, *command: str, status: int = 0) -> str:
+        result = subprocess.run(
+            command, cwd=self.home, env=self.environment, input="", capture_output=True,
+            text=True, check=False, timeout=400,
+        )  # fmt: skip
+        assert result.returncode == status, result.stdout + result.stderr
+        return result.stdout + result.stderr
+
+    def play(self, *options: str, state: str = "trial", status: int = 0, **on_n2: Any) -> str:
+        """Run the role with additional variables for n2, and return the output."""
+        shared = {"eip_agent_cluster_id": "web", "eip_agent_state": state}
+        inventory = {"web": {"vars": shared, "hosts": {"n1": {}, "n2": on_n2}}}
+        (self.home / "hosts.json").write_text(json.dumps(inventory))
+        output = self.run("ansible-playbook", "-ihosts.json", "site.yml", *options, status=status)
+        assert list(self.home.glob("tmp/*/eip-agent.sh")) == []
+        return output
+
+    def read(self, script: str) -> list[str]:
+        return [node.run("sh", "-c", script, check=False).stdout.strip() for node in self.nodes]
+
+    def read_agents(self) -> list[str]:
+        return self.read(f"systemctl show -p MainPID eip-agent; cat {CONFIG} /run/calls")
+
+    def script_setup(self, *statuses: str) -> None:
+        """Set the exit statuses of setup on each node, and forget its earlier calls."""
+        for node, text in zip(self.nodes, statuses, strict=True):
+            node.path("/run/statuses").write_text(text.replace(" ", "\n"))
+            node.path("/run/calls").write_text("")
+
+
+def list_changed(output: str) -> list[str]:
+    return re.findall(r"(?m)^(n\d) +: .*changed=[1-9]", output)
 
 
 @pytest.fixture(scope="module")
-def machine(
-    tmp_path_factory: pytest.TempPathFactory, packages: Packages, ansible: Path
-) -> Iterator[SystemdContainer]:
-    """Boot a container that has Pacemaker and Ansible, but not the agent."""
+def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     require("root", available=os.geteuid() == 0)
     require("systemd", available=SYSTEMD.exists())
-    folder = tmp_path_factory.mktemp("systemd")
-    with SystemdContainer(folder / "container", [packages.deb], PREPARE) as container:
-        # The container cannot see a Python that is installed in /tmp or on another file system.
-        python = ansible.resolve()
-        if not container.path(str(python)).exists():
-            prefix = python.parents[1]
-            shutil.copytree(prefix, container.path(str(prefix)), symlinks=True, dirs_exist_ok=True)
-        (site_packages,) = ansible.parents[1].glob("lib/python*/site-packages")
-        ignored = shutil.ignore_patterns(*UNNEEDED_PACKAGES)
-        shutil.copytree(site_packages, container.path("/srv/ansible"), ignore=ignored)
-        shutil.copytree(EXAMPLE, container.path("/srv/example"))
-        container.path("/srv/example/connect.yml").write_text(PACEMAKER_PLAYBOOK)
-        container.path("/srv/example/install.yml").write_text(INSTALL_PLAYBOOK)
-        container.path("/etc/resolv.conf").write_text("")  # Avoid waiting for DNS timeouts.
-        container.path("/srv/fake").mkdir()
-        container.path("/srv/fake/eip-agent").write_text(FAKE_SETUP)
-        container.path("/srv/fake/eip-agent").chmod(0o755)
-        yield container
+    home, prepare = tmp_path_factory.mktemp("ansible"), ": > /etc/resolv.conf"
+    with (
+        SystemdContainer(home / "n1", [], prepare) as n1,
+        SystemdContainer(home / "n2", [], prepare) as n2,
+    ):
+        pids = {"n1": n1.find_init_pid(), "n2": n2.find_init_pid()}
+        site = Site(home, prepare_control_node(home, pids), [n1, n2])
+        write_program(home / "bin/aws", f"#!/bin/sh\necho '{json.dumps(AWS_RESPONSES)}'\n")
+        for node in site.nodes:
+            write_program(node.path("/usr/local/bin/eip-agent"), FAKE_AGENT)
+            write_program(node.path("/usr/local/bin/crm_resource"), FAKE_CRM_RESOURCE)
+        (home / "site.yml").write_text(PLAYBOOK)
+        address = f"git+{GIT_ADDRESS},v{__version__}"
+        assert f":{__version__} was" in site.run("ansible-galaxy", "collection", "install", address)
+        yield site
 
 
-def run_ansible(
-    machine: SystemdContainer,
-    ansible: Path,
-    *arguments: str,
-    status: int = 0,
-    settings: dict[str, Any],
-) -> str:
-    """Run `ansible-playbook` against the container itself, and return its output."""
-    environment = ["HOME=/root", "LANG=C.UTF-8", "PYTHONPATH=/srv/ansible"]
-    environment += ["ANSIBLE_PIPELINING=1", "ANSIBLE_FORKS=1"]
-    variables = {**settings, "ansible_python_interpreter": "/usr/bin/python3"}
-    result = machine.run(
-        *("env", *environment, str(ansible.resolve()), "-W", "ignore", "-m", "ansible"),
-        *("playbook", "--connection", "local", "--extra-vars", json.dumps(variables), *arguments),
-        check=False,
-        seconds=400,
+def test_check_mode_reports_the_installation_and_changes_nothing(site: Site) -> None:
+    assert list_changed(site.play("--check", state="active", eip_agent_guard=True)) == ["n1", "n2"]
+    assert site.read("ls -d /etc/eip-agent /run/calls") == ["", ""]
+
+
+def test_failed_installation_leaves_the_next_node_alone(site: Site) -> None:
+    obstacle = site.nodes[0].path("/usr/lib/eip-agent")
+    obstacle.touch()
+    assert "installation failed" in site.play(status=2)
+    obstacle.unlink()
+    assert not site.nodes[1].path("/usr/lib/eip-agent").exists()
+
+
+def test_trial_installs_the_agent_with_the_settings_from_aws(site: Site) -> None:
+    output = site.play("-e", "eip_agent_guard=false", eip_agent_settings={"endpoints": "ipv4"})
+    assert list_changed(output) == ["n1", "n2"]
+    assert site.read("systemctl is-active eip-agent eip-metadata-guard") == ["active\ninactive"] * 2
+    expected = {"table = table", "resources = eip vip", "fallback = on", "endpoints = ipv4"}
+    assert expected <= set(site.read(f"cat {CONFIG}")[1].splitlines())
+    assert site.read("cat /run/calls") == ["", ""]
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "error"),
+    [
+        ("eip_agent_settings", {"endpoints": "dual-stack"}, "is not one of"),
+        ("eip_agent_settings", {"fallback": "off"}, "determines fallback itself"),
+        ("eip_agent_settings", {"resources": "eipp"}, "failed: [n2] (item=eipp)"),
+        ("eip_agent_cluster_id", "wep", "No floating IP is tagged"),
+        ("eip_agent_pacemaker", "false", "no variable eip_agent_pacemaker"),
+        ("eip_agent_state", "trail", "must be one of"),
+        ("eip_agent_state", "trial", "have different values"),
+    ],
+)
+def test_mistake_on_one_node_changes_no_node(site: Site, name: str, value: Any, error: str) -> None:
+    before = site.read_agents()
+    assert error in site.play(state="active", status=2, **{name: value})
+    assert site.read_agents() == before
+
+
+def test_failed_setup_leaves_the_next_node_alone(site: Site) -> None:
+    site.script_setup("1", "2")
+    assert list_changed(site.play(state="active", status=2)) == []
+    assert site.read("cat /run/calls") == ["setup", ""]
+
+
+def test_check_mode_only_previews_setup(site: Site) -> None:
+    site.script_setup("75", "2")
+    output = site.play("--check", state="active", eip_agent_settings={"endpoints": "auto"})
+    assert list_changed(output) == ["n2"]
+    assert site.read("cat /run/calls") == ["setup", "setup"]
+
+
+def test_activation_runs_setup_and_enables_the_guard_on_request(site: Site) -> None:
+    site.script_setup("75 0", "2")
+    output = site.play(
+        state="active",
+        eip_agent_allow_dummy=True,
+        eip_agent_guard=True,
+        eip_agent_guard_users=["backup"],
     )
-    assert result.returncode == status, result.stdout + result.stderr
-    return result.stdout
+    assert list_changed(output) == ["n2"]
+    assert site.read("tail -n 1 /run/calls") == ["setup", "setup --yes --allow-dummy"]
+    assert site.read("systemctl is-enabled eip-metadata-guard") == ["disabled", "enabled"]
+    assert site.read("nft list ruleset | grep skuid | grep -w $(id -u backup)")[1]
 
 
-def run_playbook(
-    machine: SystemdContainer,
-    ansible: Path,
-    *options: str,
-    playbook: str = "site.yml",
-    status: int = 0,
-    **settings: Any,
-) -> tuple[int, str]:
-    """Run a playbook with the example inventory, and return the change count and the output."""
-    arguments = (
-        f"/srv/example/{playbook}",
-        "--inventory",
-        "/srv/example/inventory.yml",
-        "--limit",
-        "n1",
-    )
-    output = run_ansible(
-        machine, ansible, *arguments, *options, status=status, settings=SETTINGS | settings
-    )
-    (changed,) = re.findall(r"changed=(\d+)", output)
-    return int(changed), output
+def test_removal_refuses_a_node_of_another_cluster(site: Site) -> None:
+    site.script_setup("2", "2")
+    before = site.read_agents()
+    site.play(state="absent", status=2, eip_agent_cluster_id="db")
+    assert site.read_agents() == before
 
 
-def test_check_mode_passes_on_new_node_and_reports_skipped_steps(
-    machine: SystemdContainer, ansible: Path
-) -> None:
-    _, output = run_playbook(machine, ansible, "--check", eip_agent_pacemaker=True)
-    assert "does not test the installation of eip-agent_1.0.0_all.deb" in output
-    assert "does not test the start of its services" in output
-    assert not machine.path("/etc/eip-agent").exists()
+def test_removal_waits_for_the_active_node(site: Site) -> None:
+    site.script_setup("75 75", "")
+    site.play("--limit=n1", state="absent", status=2)
+    assert all(site.read("ls /usr/bin/eip-agent"))
+    site.script_setup("75 2", "2")
+    site.play(state="absent")
+    assert site.read("tail -n 1 /run/calls; ls /usr/bin/eip-agent") == ["setup --yes --leave"] * 2
 
 
-def test_role_installs_agent_and_second_run_changes_nothing(
-    machine: SystemdContainer, ansible: Path
-) -> None:
-    assert run_playbook(machine, ansible)[0] >= 4
-    assert run_playbook(machine, ansible)[0] == 0
-    assert machine.run("systemctl", "is-active", "eip-agent").stdout == "active\n"
-    assert machine.run("systemctl", "is-enabled", "eip-agent").stdout == "enabled\n"
-    settings = machine.run("cat", "/etc/eip-agent/eip-agent.conf").stdout
-    assert "cluster_id = web\n" in settings
-    assert "endpoints = ipv4\n" in settings
-
-
-def test_copied_package_is_writable_only_by_root(machine: SystemdContainer) -> None:
-    found = machine.run("find", "/var", "-name", "eip-agent_1.0.0_all.deb").stdout
-    # The container also sees the host's files, including the original if TMPDIR is in /var.
-    (copy,) = (path for path in map(Path, found.splitlines()) if not path.exists())
-    for path in (copy, *copy.parents):
-        owner, mode = machine.run("stat", "--format=%u %a", str(path)).stdout.split()
-        assert (owner, int(mode, 8) & 0o022) == ("0", 0), path
-
-
-def test_metadata_guard_is_enabled_only_on_request(
-    machine: SystemdContainer, ansible: Path
-) -> None:
-    """The guard is off by default, because the user's programs may need the instance role."""
-    guard = "eip-metadata-guard"
-    assert machine.run("systemctl", "is-active", guard, check=False).stdout == "inactive\n"
-    run_playbook(machine, ansible, eip_agent_guard=True, eip_agent_guard_users=["backup"])
-    assert machine.run("systemctl", "is-active", guard).stdout == "active\n"
-    assert machine.run("systemctl", "is-enabled", guard).stdout == "enabled\n"
-    allowed = machine.run("nft", "list", "ruleset").stdout.partition("skuid")[2]
-    assert f" {machine.run('id', '-u', 'backup').stdout.strip()}" in allowed
-
-
-@pytest.mark.parametrize("check", [False, True], ids=["run", "check mode"])
-def test_role_handles_each_exit_status_of_setup(
-    machine: SystemdContainer, ansible: Path, check: bool
-) -> None:
-    setup_results = {
-        "active": (2, "Add the alert eip-agent."),
-        "done": (0, "Any message."),
-        "standby": (75, "Run it on n1."),
-        "refused": (1, "n2 has no agent."),
-    }
-    hosts = {
-        name: {"status": status, "message": message}
-        for name, (status, message) in setup_results.items()
-    }
-    machine.path("/srv/hosts.json").write_text(json.dumps({"all": {"hosts": hosts}}))
-    arguments = ["/srv/example/connect.yml", "--inventory", "/srv/hosts.json", *["--check"] * check]
-    settings = {"eip_agent_allow_dummy": True}
-    output = run_ansible(machine, ansible, *arguments, status=2, settings=settings)
-    recap = re.findall(r"^(\w+) +: .*changed=(\d).*failed=(\d)", output, re.MULTILINE)
-    assert {name for name, changed, _ in recap if changed != "0"} == {"active"}
-    assert {name for name, _, failed in recap if failed != "0"} == {"refused"}
-    called = "setup --allow-dummy" if check else "setup --yes --allow-dummy"
-    assert set(re.findall(r"called: ([\w -]+)", output)) == {"setup --allow-dummy", called}
-    assert all(message in output for _, message in setup_results.values())
-    real = machine.run("runuser", "-u", "nobody", "--", "eip-agent", *called.split(), check=False)
-    assert "Only root" in real.stderr, "the real command must accept these options"
-
-
-@pytest.fixture
-def red_hat(machine: SystemdContainer, tmp_path: Path) -> SystemdContainer:
-    """Make the container appear to Ansible as RHEL 9, with RHEL's packages installed."""
-    for tool in ("dnf", "rpmbuild", "rpmsign", "gpg"):
-        require(tool, available=shutil.which(tool) is not None)
-    machine.path("/etc/redhat-release").write_text("Red Hat Enterprise Linux release 9.5 (Plow)\n")
-    db_path = machine.run("env", "HOME=/root", "rpm", "--eval", "%_dbpath").stdout.strip()
-    shutil.copytree(
-        create_rpm_database(tmp_path, "RHEL 9"), machine.path(db_path), dirs_exist_ok=True
-    )
-    return machine
-
-
-@pytest.fixture
-def signed_rpm(tmp_path: Path) -> tuple[Path, Path]:
-    """Build an .rpm that is signed with a temporary key, and return it and the public key."""
-    folder = tmp_path / "signed"
-    build = [sys.executable, str(ROOT / "node_agent/packaging/build.py"), "--only", "rpm"]
-    key = folder / "key.asc"
-    with create_gnupg_home() as home:
-        environment = {"PATH": os.environ["PATH"], "GNUPGHOME": str(home), "HOME": str(home)}
-        subprocess.run([*build, "--sign", KEY, folder], env=environment, check=True, timeout=300)
-        export = ["gpg", "--armor", "--export", KEY]
-        key.write_bytes(subprocess.check_output(export, env=environment, timeout=60))
-    (rpm,) = folder.glob("*.rpm")
-    return rpm, key
-
-
-def test_dnf_installs_rpm_and_checks_signature_if_key_is_set(
-    red_hat: SystemdContainer, ansible: Path, signed_rpm: tuple[Path, Path], packages: Packages
-) -> None:
-    signed, key = signed_rpm
-    for name, file in {"unsigned.rpm": packages.rpm, "signed.rpm": signed, "key.asc": key}.items():
-        red_hat.path(f"/srv/{name}").write_bytes(file.read_bytes())
-
-    def install(name: str, key: str, status: int = 0) -> tuple[int, str]:
-        variables = {"eip_agent_package": f"/srv/{name}", "eip_agent_package_key": key}
-        return run_playbook(red_hat, ansible, playbook="install.yml", status=status, **variables)
-
-    assert "unsigned.rpm is not signed" in install("unsigned.rpm", "/srv/key.asc", status=2)[1]
-    install("signed.rpm", "/srv/key.asc")
-    erase = ("rpm", *FORCE_DEBIAN, "--erase", "--justdb", "--noscripts", "eip-agent")
-    red_hat.run("env", "HOME=/root", *erase)
-    install("unsigned.rpm", "")
-    red_hat.run("env", "HOME=/root", "rpm", "--query", "eip-agent")
-
-
-def test_example_passes_ansible_lint(ansible: Path, tmp_path: Path) -> None:
-    result = subprocess.run(
-        [ansible.with_name("ansible-lint"), "--offline", "--profile", "production"],
-        cwd=shutil.copytree(EXAMPLE, tmp_path / "example"),
-        env={"PATH": f"{ansible.parent}:{os.environ['PATH']}", "HOME": str(tmp_path)},
-        capture_output=True,
-        text=True,
-        check=False,
-        timeout=400,
-    )
-    assert result.returncode == 0, result.stdout + result.stderr
+def test_role_passes_ansible_lint(tmp_path: Path) -> None:
+    require(".venv-e2e (make .venv-e2e/.ok)", available=PROGRAMS.exists())
+    shutil.copytree(ROOT / "roles", tmp_path / "roles")
+    site = Site(tmp_path, {"PATH": f"{PROGRAMS}:/usr/bin", "HOME": str(tmp_path)}, [])
+    site.run("ansible-lint", "--offline", "--profile", "production", "roles/eip_agent")

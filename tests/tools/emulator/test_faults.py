@@ -152,7 +152,7 @@ def test_journal_is_written_to_file(aws: AwsEmulator, put: Callable[[str], Any])
 
 
 def test_unsupported_operation_returns_clear_error(aws: AwsEmulator) -> None:
-    for service, call in (("sts", "get_caller_identity"), ("kms", "list_keys")):
+    for service, call in (("sts", "get_session_token"), ("kms", "list_keys")):
         with pytest.raises(ClientError, match="not supported by the emulator"):
             getattr(aws.client(service), call)()
     with pytest.raises(ClientError, match="not supported by the emulator"):

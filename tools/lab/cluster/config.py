@@ -34,7 +34,11 @@ _QUORUM_DEVICE = f"""  device {{
 
 
 def build_corosync_conf(
-    nodes: Mapping[str, int], token_ms: int, *, has_quorum_device: bool = False
+    nodes: Mapping[str, int],
+    token_ms: int,
+    *,
+    has_quorum_device: bool = False,
+    transport: str = "knet",
 ) -> str:
     """Return the text of corosync.conf.
 
@@ -42,6 +46,7 @@ def build_corosync_conf(
         nodes: The node ID for each node name.
         token_ms: The token timeout. The consensus timeout keeps its default of 1.2 times this.
         has_quorum_device: True to use a quorum server in the sandbox instead of `two_node`.
+        transport: Corosync's transport.
     """
     quorum_lines = "  two_node: 1\n" if len(nodes) == TWO_NODES else ""
     if has_quorum_device:
@@ -54,7 +59,7 @@ def build_corosync_conf(
     return f"""totem {{
   version: 2
   cluster_name: eip-arbiter-lab
-  transport: knet
+  transport: {transport}
   crypto_cipher: none
   crypto_hash: none
   token: {token_ms}

@@ -40,7 +40,7 @@ class RealCluster:
     """A Corosync and Pacemaker cluster. A sandbox can run one cluster at a time.
 
     Args:
-        size: The number of nodes, 2 or 3.
+        size: The number of nodes.
         token_ms: Corosync's token timeout. Debian's default is 3000.
         properties: Cluster properties to add to `config.CLUSTER_PROPERTIES`.
         defaults: Resource defaults to add to `config.RESOURCE_DEFAULTS`.
@@ -48,6 +48,7 @@ class RealCluster:
         at_boot: A function that starts a node's services, because the nodes do not run systemd.
             It is called after each boot, before Corosync starts.
         node_class: The kind of machine.
+        transport: Corosync's transport.
     """
 
     def __init__(
@@ -60,6 +61,7 @@ class RealCluster:
         has_quorum_device: bool = False,
         at_boot: Callable[[RealCluster, str], object] | None = None,
         node_class: type[Node] = Node,
+        transport: str = "knet",
     ) -> None:
         if not sandbox.is_inside():
             raise ClusterError("A real cluster can only run in a sandbox")
@@ -75,7 +77,9 @@ class RealCluster:
         shutil.rmtree(sandbox.STATE / "nodes", ignore_errors=True)
 
         numbers = {name: node.number for name, node in self._nodes.items()}
-        conf = config.build_corosync_conf(numbers, token_ms, has_quorum_device=has_quorum_device)
+        conf = config.build_corosync_conf(
+            numbers, token_ms, has_quorum_device=has_quorum_device, transport=transport
+        )
         cib = config.build_initial_cib(
             {**config.CLUSTER_PROPERTIES, **(properties or {})},
             {**config.RESOURCE_DEFAULTS, **(defaults or {})},

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from tools.lab.cluster import network
 from tools.lab.cluster.node import Node
+from tools.lab.cluster.processes import get_pid_namespace
 from tools.lab.cluster.protocol import ClusterError
 from tools.lab.systemd_container import SystemdContainer
 
@@ -40,10 +41,14 @@ class SystemdNode(Node):
         prepare = f"ip link delete uplink\n{self.prepare}"
         container = SystemdContainer(self.home / "container", [], prepare, Path("/"))
         self._pid = self._cleanup.enter_context(container).find_init_pid()
+        self._namespace = get_pid_namespace(self._pid) or ""
         network.connect_node(self.number, self._pid)
 
     def power_off(self) -> None:
         """Disconnect the node, and destroy its container."""
         network.disconnect_node(self.number)
+        self._destroy()
+
+    def _destroy(self) -> None:
         self._cleanup.close()
         self._pid = None

@@ -352,6 +352,7 @@ class AwsEmulator:
             "lambda": self.functions.handle_request,
             "s3": self.s3.handle_request,
             "ssm": self.ssm.handle_request,
+            "sts": self._handle_sts,
         }
         if request.service in fakes:
             return fakes[request.service](request)
@@ -378,6 +379,20 @@ class AwsEmulator:
         """
         is_operator = moto_services.current_principal() == "operator"
         return is_operator and bool(self.stack.outputs.get("RouteTablesRole"))
+
+    def _handle_sts(self, request: Request) -> Reply:
+        """Handle GetCallerIdentity, from which Terraform learns the account's ID."""
+        operation = request.operation
+        if operation != "GetCallerIdentity":
+            message = f"sts:{operation} is not supported by the emulator"
+            raise WireError("NotImplemented", message, 501)
+        fields = (
+            f"<Account>{self.account_id}</Account><UserId>{request.access_key_id}</UserId>"
+            f"<Arn>{self._get_principal_arn(request.principal)}</Arn>"
+        )
+        result = f"<{operation}Result>{fields}</{operation}Result>"
+        body = f"<{operation}Response>{result}</{operation}Response>"
+        return Reply(200, {"Content-Type": "text/xml"}, body.encode())
 
     def _handle_ec2(self, request: Request) -> Reply:
         authorize(request, self.context, self.sessions.get(request.principal))

@@ -1,7 +1,8 @@
-"""The CloudFormation operations that clients use to look up a stack."""
+"""The CloudFormation operations that clients and Terraform use to look up a stack."""
 
 from __future__ import annotations
 
+import json
 from typing import TYPE_CHECKING
 from urllib.parse import parse_qs
 from xml.sax.saxutils import escape
@@ -18,14 +19,16 @@ _CREATED_AT = "2026-01-01T00:00:00Z"
 
 
 def handle_request(stack: Stack, request: Request) -> Reply:
-    """Handle DescribeStacks and ListStackResources for the emulator's main stack.
+    """Handle DescribeStacks, GetTemplate and ListStackResources for the emulator's main stack.
 
     Raises:
         WireError: The operation is not supported, or the stack does not exist.
     """
-    render = {"DescribeStacks": _render_stacks, "ListStackResources": _render_resources}.get(
-        request.operation
-    )
+    render = {
+        "DescribeStacks": _render_stacks,
+        "GetTemplate": _render_template,
+        "ListStackResources": _render_resources,
+    }.get(request.operation)
     if render is None:
         action = f"cloudformation:{request.operation}"
         raise WireError("NotImplemented", f"{action} is not supported by the emulator", 501)
@@ -50,6 +53,10 @@ def _render_stacks(stack: Stack) -> str:
     )
     fields += f"<Parameters>{_render_members(parameters)}</Parameters>"
     return f"<Stacks><member>{fields}<Outputs>{outputs}</Outputs></member></Stacks>"
+
+
+def _render_template(stack: Stack) -> str:
+    return _render_fields({"TemplateBody": json.dumps(stack.template)})
 
 
 def _render_resources(stack: Stack) -> str:

@@ -84,6 +84,7 @@ _original_release = ElasticAddressBackend.release_address
 _original_unassign = NetworkInterfaceBackend.unassign_private_ip_addresses
 _original_private_ips: Any = NetworkInterface.instance_private_ip_address_list
 _original_association: Any = NetworkInterface.association
+_original_interface_filter = NetworkInterface.get_filter_value
 _original_states = {
     "start_instances": (InstanceBackend.start_instances, ("pending", "running")),
     "stop_instances": (InstanceBackend.stop_instances, ("stopping", "stopped")),
@@ -111,11 +112,19 @@ def install(listener: Listener | None) -> None:
     interface: Any = NetworkInterface
     interface.instance_private_ip_address_list = property(_describe_private_ips)
     interface.association = property(_describe_association)
+    interface.get_filter_value = _get_interface_filter_value
     instance: Any = Instance
     instance.network_interfaces = property(_get_interfaces)
     instance.source_dest_check = property(_get_source_dest_check, _set_source_dest_check)
     for name, (original, states) in _original_states.items():
         setattr(InstanceBackend, name, _wrap_state_change(original, states))
+
+
+def _get_interface_filter_value(eni: Any, name: str) -> Any:
+    """Add the filter for the device index, which the Terraform module uses and moto lacks."""
+    if name == "attachment.device-index":
+        return eni.device_index if eni.instance else None
+    return _original_interface_filter(eni, name)
 
 
 def _get_association(eip: Any) -> Association:

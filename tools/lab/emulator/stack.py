@@ -44,7 +44,7 @@ class Stack:
         self.resources: dict[str, Resource] = {}
         self.outputs: dict[str, str] = {}
         self._translation, self.parameters = translation, translation.parameters
-        self._template = translation.template
+        self.template = translation.template
         self._context = context
         self._former: Mapping[str, Resource] = former.resources if former else {}
         self._in_progress: list[str] = []
@@ -61,8 +61,8 @@ class Stack:
         self._resolver = Resolver(
             self._ref,
             self._get_att,
-            self._template.get("Mappings", {}),
-            self._template.get("Conditions", {}),
+            self.template.get("Mappings", {}),
+            self.template.get("Conditions", {}),
             {
                 "Fn::GetAZs": lambda region: [f"{region or context.region}{a}" for a in "abc"],
                 "Fn::ImportValue": self._import,
@@ -85,7 +85,7 @@ class Stack:
         Raises:
             TemplateError: A resource cannot be created. Earlier resources are not rolled back.
         """
-        definitions = self._template["Resources"]
+        definitions = self.template["Resources"]
         if removed := self._former.keys() - {
             i for i, r in definitions.items() if self._is_enabled(r)
         }:
@@ -97,7 +97,7 @@ class Stack:
         for logical_id, resource in definitions.items():
             if self._is_enabled(resource):
                 self._ensure_resource(logical_id)
-        for name, output in self._template.get("Outputs", {}).items():
+        for name, output in self.template.get("Outputs", {}).items():
             if self._is_enabled(output):
                 self._export(name, self._resolver.resolve(output))
 
@@ -136,13 +136,13 @@ class Stack:
             return self.resources[logical_id]
         if logical_id in self._in_progress:
             raise TemplateError(f"circular dependency: {[*self._in_progress, logical_id]}")
-        resource = self._template["Resources"][logical_id]
+        resource = self.template["Resources"][logical_id]
         if not self._is_enabled(resource):
             raise TemplateError(f"{logical_id} is referenced, but its condition is false")
         self._in_progress.append(logical_id)
         dependencies = resource.get("DependsOn", [])
         for name in [dependencies] if isinstance(dependencies, str) else dependencies:
-            if self._is_enabled(self._template["Resources"][name]):
+            if self._is_enabled(self.template["Resources"][name]):
                 self._ensure_resource(name)
         properties = self._resolver.resolve(resource.get("Properties", {}))
         request = ResourceRequest(

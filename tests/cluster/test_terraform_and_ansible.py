@@ -1,0 +1,201 @@
+"""Follows docs/terraform-and-ansible.md with real Terraform and Ansible, which fetch from Git.
+
+The client must notice nothing. The standby node is the first host, so it has to wait for setup.
+"""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from eip_agent import __version__
+from eip_agent.config import DEFAULT_PATH as CONFIG
+
+from tests.cluster.harness import IP_RESOURCE
+from tests.cluster.harness.cluster import Cluster
+from tests.cluster.harness.scenario import scenario
+from tests.cluster.harness.stock_agents import POLICY_NAME
+from tests.cluster.harness.terminal import Terminal
+from tests.cluster.test_migration import read_configuration
+from tests.e2e.deploy.releases import commit, export_previous_release, run_git
+from tests.e2e.deploy.terraform import prepare_terraform
+from tests.e2e.docs.pages import REAL_ACCOUNT, read_blocks
+from tests.support.ansible import prepare_control_node, write_program
+from tools.lab.deployment import ROOT, build_agent_config
+
+PAGE = "terraform-and-ansible.md"
+TRIAL = "Start a trial"
+NEXT_VERSION = "99.0.0"
+VERSION_FILES = (
+    "galaxy.yml",
+    "layers/core/python/eip_arbiter/__init__.py",
+    "node_agent/src/eip_agent/__init__.py",
+)
+
+
+class Workstation:
+    """A home directory with the page's files, which have the cluster's IDs."""
+
+    def __init__(self, cluster: Cluster, home: Path) -> None:
+        self.home, self._terminal = home, Terminal(cluster.environment, cluster.log)
+        hosts = cluster.standby, cluster.active
+        pids = {name: cluster.machines.node(name).pid for name in hosts}
+        self._variables = prepare_terraform(home) | prepare_control_node(home, pids)
+        self._variables["TF_CLI_ARGS_apply"] = "-auto-approve"
+        # The AWS CLI in Debian 12 is too old to read AWS_ENDPOINT_URL.
+        wrapper = '#!/bin/sh\nexec /usr/bin/aws --endpoint-url "$AWS_ENDPOINT_URL" "$@"\n'
+        write_program(home / "bin/aws", wrapper)
+        for block in read_blocks(PAGE, TRIAL):
+            if block.mark.startswith("file "):
+                text = block.text.replace("my-node-role", cluster.world.role)
+                (home / block.mark.removeprefix("file ")).write_text(text)
+        address, (n1, n2) = cluster.world.addresses[IP_RESOURCE], cluster.world.nodes.values()
+        self.edit("web.tf", "eipalloc-0123456789abcdef0", address.allocation_id)
+        self.edit("web.tf", "i-0123456789abcdef0", n1.instance_id)
+        self.edit("web.tf", "i-0fedcba9876543210", n2.instance_id)
+
+    def edit(self, name: str, old: str, new: str) -> None:
+        text = (self.home / name).read_text()
+        assert old in text
+        (self.home / name).write_text(text.replace(old, new))
+
+    def run(self, script: str) -> str:
+        return self._terminal.run_on_workstation(f"cd\n{script}\n", **self._variables)
+
+    def follow(self, section: str) -> str:
+        (block,) = (each for each in read_blocks(PAGE, section) if each.mark == REAL_ACCOUNT)
+        return self.run(block.text)
+
+    def pin(self, old_version: str, new_version: str) -> None:
+        for name in ("web.tf", "requirements.yml"):
+            self.edit(name, old_version, new_version)
+
+    def publish_next_version(self) -> Path:
+        """Tag a newer version in the repository, and return the repository."""
+        repository = self.home / "repository"
+        for name in VERSION_FILES:
+            self.edit(f"repository/{name}", __version__, NEXT_VERSION)
+        commit(repository)
+        run_git("tag", f"v{NEXT_VERSION}", cwd=repository)
+        return repository
+
+
+def swap_functions(cluster: Cluster, old_root: Path, new_root: Path) -> None:
+    """Give the Lambda functions the layers of another checkout, in place of a stack update."""
+    for function in cluster.aws.functions.by_name.values():
+        layers = tuple(new_root / layer.relative_to(old_root) for layer in function.spec.layers)
+        spec = replace(function.spec, layers=layers)
+        function.update(spec, cluster.aws.variables(spec))
+
+
+def expect_version(cluster: Cluster, version: str) -> None:
+    cluster.wait_until_ready()
+    assert {node["agent_version"] for node in cluster.read_status()["nodes"]} == {version}
+    assert f"has version {version}" in cluster.run_cli("doctor", "web").stdout
+
+
+def read_agents(cluster: Cluster) -> list[str]:
+    script = f"systemctl show -p MainPID eip-agent; cat {CONFIG}"
+    return [cluster.run(script, node) for node in cluster.nodes]
+
+
+@pytest.mark.timeout(1800)
+@scenario("hardened", migrates_from="awseip")
+def test_page_leads_from_a_trial_to_leaving(cluster: Cluster, tmp_path: Path) -> None:
+    configuration, workstation = read_configuration(cluster), Workstation(cluster, tmp_path)
+    workstation.follow(TRIAL)
+    cluster.wait(lambda: cluster.read_status().get("state") == "not_set_up", "the trial runs")
+    assert read_configuration(cluster) == configuration
+
+    workstation.edit("web.tf", "= false", "= true")
+    workstation.edit("site.yml", "trial", "active")
+    workstation.follow("Activate")
+    cluster.has_arbiter = True
+    cluster.wait_until_ready()
+    assert cluster.read_status()["fallback"]["state"] == "ready"
+
+    agents, output = read_agents(cluster), workstation.follow("Activate")
+    assert "0 added, 0 changed, 0 destroyed" in output
+    assert re.findall(r"changed=(\d+)", output) == ["0", "0"]
+    for mistake in ("eip_agent_state=trial", '{"eip_agent_settings": {"endpoints": "dual-stack"}}'):
+        workstation.run(f"! ansible-playbook site.yml -e '{mistake}'")
+    assert read_agents(cluster) == agents
+
+    repository = workstation.publish_next_version()
+    swap_functions(cluster, ROOT, repository)
+    workstation.pin(__version__, NEXT_VERSION)
+    workstation.follow(TRIAL)
+    expect_version(cluster, NEXT_VERSION)
+
+    swap_functions(cluster, repository, ROOT)
+    workstation.pin(NEXT_VERSION, __version__)
+    workstation.edit("site.yml", "active", "active\n      eip_agent_downgrade: true")
+    workstation.follow(TRIAL)
+    expect_version(cluster, __version__)
+
+    cluster.has_arbiter = False
+    workstation.edit("site.yml", "active", "absent")
+    (tmp_path / "web.tf").unlink()
+    main = tmp_path / "main.tf"
+    main.write_text(main.read_text().partition("resource ")[0])
+    workstation.follow("Leave")
+    assert read_configuration(cluster) == configuration
+    tags, iam = cluster.aws.client("ec2").describe_tags()["Tags"], cluster.aws.client("iam")
+    assert [tag for tag in tags if tag["Key"].startswith("eip-arbiter:")] == []
+    assert iam.list_role_policies(RoleName=cluster.world.role)["PolicyNames"] == [POLICY_NAME]
+    assert iam.list_attached_role_policies(RoleName=cluster.world.role)["AttachedPolicies"] == []
+
+
+@scenario("hardened", migrates_from="eip", downtime_seconds=25, moves=2, restarts=2)
+def test_preferred_node_is_replaced(cluster: Cluster, tmp_path: Path) -> None:
+    """Pacemaker returns the service as soon as it may. The new instance keeps the node's disk."""
+    workstation, old_id = Workstation(cluster, tmp_path), cluster.world.nodes["n1"].instance_id
+    cluster.run("pcs constraint location website prefers n1=50")
+    workstation.edit("web.tf", "= false", "= true")
+    workstation.edit("site.yml", "trial", "active")
+    workstation.follow(TRIAL)
+    cluster.has_arbiter = True
+    cluster.run("pcs node standby n1")
+    cluster.wait_until_served("n2")
+    with cluster.expect_no_gap():
+        cluster.run("/usr/lib/eip-agent/uninstall", "n1")
+        cluster.stop_corosync("n1")
+        new_id = cluster.world.replace("n1", update_fallback=False).instance_id
+        workstation.follow("Replace a node")
+        cluster.machines.start("n1")
+        workstation.edit("web.tf", old_id, new_id)
+        workstation.run("terraform apply && ansible-playbook site.yml")
+    cluster.run("pcs node unstandby n1")
+    cluster.wait_until_served("n1")
+    cluster.wait_until_ready()
+
+
+@scenario("hardened", migrates_from="eip")
+def test_node_with_the_previous_package_switches_to_the_role(
+    cluster: Cluster, tmp_path: Path
+) -> None:
+    workstation = Workstation(cluster, tmp_path)
+    workstation.edit("site.yml", "trial", "active")
+    workstation.run("terraform init && terraform apply")
+    workstation.run("ansible-galaxy collection install --requirements-file requirements.yml")
+    build = export_previous_release(tmp_path / "previous") / "node_agent/packaging/build.py"
+    package = subprocess.check_output([sys.executable, build, "--only=deb", tmp_path], text=True)
+    cluster.machines.install("/var/agent.deb", Path(package.strip()))
+    configs = {node: build_agent_config(cluster.aws, node) for node in cluster.nodes}
+    for node in cluster.nodes:
+        cluster.machines.node(node).install(CONFIG, configs[node])
+        cluster.run("dpkg --no-triggers --force-confold --install /var/agent.deb", node)
+        cluster.run("systemctl enable --now eip-agent", node)
+    cluster.run_setup(cluster.active)
+
+    (removal,) = read_blocks(PAGE, "Switch from the examples of 0.6.0")
+    for node in cluster.nodes:
+        cluster.run(removal.text.removeprefix("sudo "), node)
+        workstation.run(f"ansible-playbook site.yml --limit {node}")
+        settings = cluster.run(f"cat {CONFIG}", node).splitlines()
+        assert set(configs[node].splitlines()) <= set(settings)
+    expect_version(cluster, __version__)

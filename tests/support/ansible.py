@@ -1,0 +1,58 @@
+"""Lets Ansible and Terraform fetch this project from Git, and lets Ansible reach containers."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+
+from eip_agent import __version__
+
+from tests import ROOT
+from tests.e2e.deploy.releases import clone_working_tree, run_git
+from tests.support.prerequisites import require
+
+PROGRAMS = ROOT / ".venv-e2e/bin"
+GIT_ADDRESS = "https://git.example.com/eip-arbiter.git"
+"""The documentation's placeholder, which Git redirects to a local repository."""
+
+# The last two arguments are the host and the command.
+_FAKE_SSH = """#!/bin/bash
+exec env -i PATH=/usr/local/bin:/usr/sbin:/usr/bin HOME=/root LANG=C.UTF-8 \\
+    nsenter -t "$(cat "$HOME/${@: -2:1}.pid")" -m -u -i -n -p -r -w -- sh -c "${@: -1}"
+"""
+
+
+def write_program(path: Path, script: str) -> None:
+    path.parent.mkdir(exist_ok=True)
+    path.write_text(script)
+    path.chmod(0o755)
+
+
+def prepare_control_node(home: Path, init_pids: Mapping[str, int]) -> dict[str, str]:
+    """Fill a home directory, and return the environment variables for Ansible and Git.
+
+    `home/repository` has the working tree under the current version's tag. The inventory has the
+    group `web`, with a host for each entry of `init_pids`. `home/bin` is first on the PATH.
+    """
+    require(".venv-e2e (make .venv-e2e/.ok)", available=PROGRAMS.exists())
+    repository = clone_working_tree(home / "repository")
+    run_git("tag", "--force", f"v{__version__}", cwd=repository)
+    (home / ".gitconfig").write_text(f'[url "{repository}"]\ninsteadOf = {GIT_ADDRESS}\n')
+    (home / "inventory").write_text("\n".join(("[web]", *init_pids)))
+    (home / "tmp").mkdir()
+    for name, pid in init_pids.items():
+        (home / f"{name}.pid").write_text(str(pid))
+    write_program(home / "bin/ssh", _FAKE_SSH)
+    return {
+        "HOME": str(home),
+        "TMPDIR": str(home / "tmp"),
+        "PATH": f"{home}/bin:{PROGRAMS}:/usr/bin",
+        "LANG": "C.UTF-8",
+        "ANSIBLE_GATHERING": "explicit",
+        "ANSIBLE_INVENTORY": str(home / "inventory"),
+        "ANSIBLE_PIPELINING": "1",
+        "ANSIBLE_PYTHON_INTERPRETER": "/usr/bin/python3",
+        "ANSIBLE_REMOTE_USER": "root",
+        "ANSIBLE_SSH_TRANSFER_METHOD": "piped",
+        "ANSIBLE_SSH_USETTY": "0",
+    }
