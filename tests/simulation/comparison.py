@@ -90,6 +90,10 @@ class ComparisonObserver:
         was_silent = now - self._silent_at[node] < Limit.CLUSTER_VIEW.seconds
         if was_silent and world.plan.options.token_seconds > MAX_DEFAULT_TOKEN_SECONDS:
             return False
+        # Exemption: after a failover, the arbiter and a fallback have chosen different survivors.
+        has_late_reports = any(fault.kind == "delayed_reports" for fault in world.faults)
+        if has_late_reports and world.plan.has_fallback and node is not world.nodes[0]:
+            return False
         return now - self._replaceable_at[node] > Limit.CLUSTER_VIEW.seconds
 
 

@@ -13,6 +13,7 @@ from eip_contract.address import Phase
 
 from tests.simulation.checks import Check, Violation
 from tests.simulation.faults import (
+    CLEAN_SHUTDOWNS,
     DEATHS,
     KINDS,
     NEEDS_FALLBACK,
@@ -255,7 +256,11 @@ class _EpisodeRun:
             is_alerted = outcome.alerted_after_seconds <= Limit.DOWN_ALERT.seconds
             self._require(Check.DOWN_ALERT_IN_TIME, is_alerted, details)
         elif effect is not Effect.PLANNED_OUTAGE:
-            is_in_time = outcome.serving_at_end and outcome.delay_seconds <= Limit.TAKEOVER.seconds
+            seconds = Limit.TAKEOVER.seconds
+            if world.plan.options.is_cloned and fault.kind in CLEAN_SHUTDOWNS:
+                # An accepted limit: if the agent misses the stop, no start overlaps the challenge.
+                seconds += Limit.RESPONSE.seconds
+            is_in_time = outcome.serving_at_end and outcome.delay_seconds <= seconds
             self._require(Check.TAKEOVER_IN_TIME, is_in_time, details)
         if effect is Effect.REQUEST:
             served_at = outcome.first_served_at.get(world.nodes[fault.node].name, math.inf)

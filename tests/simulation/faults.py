@@ -529,3 +529,4 @@ TAKEOVER_LIMITS = {
 NEEDS_FALLBACK = ("lost_dynamodb_write_responses", "lost_dynamodb_responses")
 """The faults among them during which the arbiter cannot take a lease."""
 DEATHS = ("power_loss", "instance_stop")
+CLEAN_SHUTDOWNS = ("reboot", "cluster_stop")

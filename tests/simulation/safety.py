@@ -84,8 +84,7 @@ class SafetyObserver:
         self.open_outages: set[str] = set()
         self.down_opened_at = NEVER
         self.down_seconds = self._served_seconds = 0.0
-        self._stored: dict[str, StoredReport] = {}
-        self._all_stored: defaultdict[str, list[StoredReport]] = defaultdict(list)
+        self._stored: defaultdict[str, list[StoredReport]] = defaultdict(list)
         self._owners: dict[str, str] = {}
         self._granted: set[tuple[AddressId, int, str]] = set()
         self._visited_at: dict[tuple[AddressId, str], float] = {}
@@ -204,7 +203,6 @@ class SafetyObserver:
 
     def on_table_replaced(self) -> None:
         self._stored.clear()
-        self._all_stored.clear()
         self.fallback.moves_to_record.clear()
         self.stored_requests.clear()
         self.open_outages.clear()
@@ -216,8 +214,8 @@ class SafetyObserver:
             self._require(Check.REPORT_IS_FOR_OWN_CLUSTER, False, details)
         elif table is self._world.region.store:
             _, sent_at = self.sent[report.instance_id, report.incarnation, report.seq]
-            self._stored[report.instance_id] = StoredReport(report, sent_at, self._loop.now)
-            self._all_stored[report.instance_id].append(self._stored[report.instance_id])
+            stored = StoredReport(report, sent_at, self._loop.now)
+            self._stored[report.instance_id].append(stored)
             if report.instance_id in self._world.clone_ids and report.pending_claims:
                 self._world.verdicts.evaluated.add(Check.GRANT_GOES_TO_MEMBER)
 
@@ -277,7 +275,7 @@ class SafetyObserver:
 
     def _find_read_report(self, instance_id: str | None) -> StoredReport | None:
         """Return a node's newest report, except those stored between the read and the commit."""
-        newest_first = reversed(self._all_stored[instance_id or ""])
+        newest_first = reversed(self._stored[instance_id or ""])
         return next((each for each in newest_first if each.stored_at <= self._read_at), None)
 
     def _is_fresh(self, stored: StoredReport) -> bool:
@@ -297,7 +295,7 @@ class SafetyObserver:
     def _check_evidence(self, new: Address) -> None:
         world, resource = self._world, new.resource
         grant = f"{new.decision.rule} granted {resource} to {new.decision.holder}"
-        own = self._stored.get(new.decision.holder or "")
+        own = self._find_read_report(new.decision.holder)
         if new.decision.holder in world.clone_ids:
             self._require(Check.GRANT_GOES_TO_MEMBER, False, grant)
         is_adoption = new.decision.phase is Phase.SETTLED and self.fallback.has_taken(new)
@@ -306,12 +304,11 @@ class SafetyObserver:
             return
         witnesses = [
             stored
-            for instance_id, stored in self._stored.items()
-            if own and instance_id != new.decision.holder and instance_id not in world.clone_ids
+            for instance_id in self._stored.keys() - {new.decision.holder, *world.clone_ids}
+            if own and (stored := self._find_read_report(instance_id))
             if stored.shows_on(resource, own.report.node_name) and self._is_fresh(stored)
         ]
         self._require(Check.GRANT_HAS_CLAIM, witnesses, f"{grant} without a claim or a witness")
-        own = self._find_read_report(new.decision.holder)
         if own and witnesses and own.report.resources[resource].state in ("stopped", "failed"):
             lead = max(each.sent_at for each in witnesses) - own.sent_at
             details = f"{grant}, which reported a stop {-lead:.1f} s after the witness's report"

@@ -7,6 +7,7 @@
 - Each node notices a broken link at its own time, up to 30% of the token timeout after its peer.
 - Without fencing, each partition runs the service unless it lacks quorum and must stop.
 - In a merge, the CIB with the highest epoch wins, and its scores decide which instance stops.
+- Nodes that were in one partition before a merge finish joining together.
 - With fencing, nothing starts while a node is unclean. A fenced node can stay powered on.
 - An operation alerts only the node that ran it, and does so before the CIB shows the result.
 """
@@ -18,6 +19,7 @@ import random
 from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any, Literal
 
 from eip_agent.cluster import Failure
@@ -329,24 +331,33 @@ class Pacemaker:
         lost = {host.name for host in dropped}.union(*(each.lost for each in previous))
         ordered = [dc, *(host for host in members if host is not dc)]
         partition = Partition(ordered, (lost & absent) - clean, clean)
-        is_merge = len({host.partition for host in members}) > 1
-        joining = [
-            host
-            for host in members
-            # After an election, even the members of the winning partition join again.
-            if host.is_pending
-            or (is_merge and (host.partition is not dc.partition or self._rng.random() < 0.5))
-        ]
+        joining = self._list_joining_groups(members, dc)
         self._log(f"Corosync: new membership: {' '.join(host.name for host in members)}")
         for host in members:
             host.partition, host.cib = partition, dc.cib
             host.has_seen_all |= not absent
             host.has_had_peer |= len(members) > 1
             host.alert.set()
-        for host in joining:
-            host.is_pending = True
-            self._run_later(host, self._rng.uniform(0.5, 3.0), lambda h=host: self._join(h))  # type: ignore[misc]
+        for group in joining:
+            seconds = self._rng.uniform(0.5, 3.0)
+            for host in group:
+                host.is_pending = True
+                self._run_later(host, seconds, partial(self._join, host))
         self._record_arbiter_state(partition)
+
+    def _list_joining_groups(self, members: list[Host], dc: Host) -> list[list[Host]]:
+        """Return the hosts that must join a new membership, grouped by when they finish."""
+        is_merge = len({host.partition for host in members}) > 1
+        groups: dict[object, list[Host]] = {}
+        for host in members:
+            groups.setdefault(host if host.is_pending else host.partition, []).append(host)
+        return [
+            group
+            for origin, group in groups.items()
+            # After an election, even the members of the winning partition join again.
+            if group[0].is_pending
+            or (is_merge and (origin is not dc.partition or self._rng.random() < 0.5))
+        ]
 
     def _join(self, host: Host) -> None:
         host.is_pending = False
@@ -384,11 +395,12 @@ class Pacemaker:
         """Return True if a host's partition may run resources, and shows no service on a peer.
 
         Only then would Pacemaker move an `awseip` that follows a clone from the peer to the host.
+        If Pacemaker restarts the peer's instance, `awseip` stays there.
         """
         partition = host.partition
         if partition is None or not self.may_run_resources(partition):
             return False
-        is_shown = set(partition.states.get(peer.name, {}).values()) == {"started"}
+        is_shown = bool({"starting", "started"} & {*partition.states.get(peer.name, {}).values()})
         return not is_shown and peer not in self.list_unclean(partition)
 
     def wake(self) -> None:

@@ -14,6 +14,7 @@ from eip_contract.service import ServiceState
 
 from eip_arbiter.decision.context import DecisionContext
 from eip_arbiter.decision.failover_requests import SWITCHOVER_MS
+from eip_arbiter.decision.liveness import FIRST_REPORT_WAIT_MS
 from eip_arbiter.facts import Cause, Fact
 from eip_arbiter.health.models import Ec2Findings
 from eip_arbiter.health.outages import Outage, find_outage
@@ -103,6 +104,9 @@ def check_availability(
     # The arbiter's own failure explains why reports are missing.
     if outage is None or (is_arbiter_stalled and not outage.is_confirmed):
         return _check_without_outage(context, had_outage=had_outage)
+    # After a gap, reports resume in any order. A missing one might show a move by the fallback.
+    has_just_resumed = context.now_ms - context.state.resumed_at_ms < FIRST_REPORT_WAIT_MS
+    is_confirmed = outage.is_confirmed and not has_just_resumed
     if is_disabled(context):
         condition, reason = (
             Condition.INTERRUPTED_ON_PURPOSE,
@@ -111,8 +115,8 @@ def check_availability(
     elif not had_outage and _is_caused_by_request(context, outage):
         condition, reason = Condition.INTERRUPTED_ON_PURPOSE, outage.reason
     else:
-        return Availability(Condition.DOWN, outage.reason, outage.since_ms, outage.is_confirmed)
-    return Availability(condition, reason, is_confirmed=outage.is_confirmed)
+        return Availability(Condition.DOWN, outage.reason, outage.since_ms, is_confirmed)
+    return Availability(condition, reason, is_confirmed=is_confirmed)
 
 
 def _check_without_outage(context: DecisionContext, *, had_outage: bool) -> Availability:
