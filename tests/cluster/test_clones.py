@@ -32,10 +32,14 @@ def stagger_pings(cluster: Cluster) -> None:
     """
     active, standby, delay_seconds = cluster.active, cluster.standby, 1.5
     for _ in range(MAX_RESTARTS):
+        # With rare pings, the node can be alone after its start, and would then start the service.
+        cluster.set_standby_mode(standby, "on")
         pong_at = wait_for_pong(cluster, active, standby)
         cluster.stop_corosync(standby)
         cluster.observe((pong_at + delay_seconds - time.monotonic()) % PING_SECONDS)
         cluster.machines.start(standby)
+        cluster.rejoin()
+        cluster.set_standby_mode(standby, "off")
         cluster.wait_until_ready()
         pong_at = wait_for_pong(cluster, standby, active)
         lead_seconds = wait_for_pong(cluster, active, standby) - pong_at
@@ -116,12 +120,24 @@ def test_loser_of_fence_race_leaves_ip_on_a_node_whose_agent_is_dead(cluster: Cl
     cluster.run(f"crm_resource --resource fence -p pcmk_delay_base -v '{delays}'")
     cluster.wait_until_idle()
     kill_active_agent(cluster)
-    cluster.partition(cluster.standby)
-    cluster.wait(lambda: cluster.fencing.fenced, "a node is fenced")
+    with cluster.allow_false_down():
+        cluster.partition(cluster.standby)
+        cluster.wait(lambda: cluster.fencing.fenced, "a node is fenced")
     cluster.observe()
     assert cluster.fencing.fenced == [cluster.standby]
     restart_active_agent(cluster)
     cluster.rejoin()
+
+
+@scenario("clone")
+def test_fallback_leaves_ip_on_a_node_whose_probe_is_slow(cluster: Cluster) -> None:
+    """The probe outlasts the interval between the fallback's lookups."""
+    agent = "/usr/lib/ocf/resource.d/heartbeat/nginx"
+    cluster.run(f"""sed -i '1a [ "$1" = monitor ] && sleep 8' {agent}""", cluster.active)
+    cluster.fail_aws_service("lambda")
+    cluster.observe()
+    cluster.run("crm_resource --refresh")
+    cluster.observe()
 
 
 @scenario("long-token-clone", restarts=MAX_RESTARTS)
