@@ -245,6 +245,8 @@ class _EpisodeRun:
         # The arbiter adopts a manual move to another instance of a clone, which counts as a move.
         is_repair = effect is Effect.DRIFT and not world.plan.options.is_cloned
         limit = 0 if effect is Effect.NONE or is_repair else 1
+        if world.plan.options.is_cloned and effect in (Effect.OUTAGE, Effect.PLANNED_OUTAGE):
+            limit = 2  # An exception to I7: the instances stop and start at different times.
         self._require(Check.ONE_MOVE_PER_FAULT, outcome.moves <= limit, details)
         if effect is Effect.NONE:
             self._require(Check.NO_NEEDLESS_DOWNTIME, not outcome.downtime_seconds, details)
