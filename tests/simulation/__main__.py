@@ -24,8 +24,8 @@ from tests.simulation.episodes import Result, run
 from tests.simulation.plans import Plan, make_plan
 
 LONG_RUN_SEEDS = 500
-"""A run of this many seeds must evaluate every check. The rarest applies to about 2% of the seeds,
-so it is missed by chance in fewer than one of 20,000 such runs."""
+"""A run of this many seeds must evaluate every check. The rarest applies to about 1% of the seeds,
+so about one of 100 such runs misses a check by chance."""
 GC_THRESHOLDS = (200_000, 20, 100)
 """A run creates many objects but few reference cycles, so frequent collections only waste time."""
 SHOWN_LINES = 120
