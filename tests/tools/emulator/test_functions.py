@@ -15,6 +15,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from tests.tools.emulator.helpers import eventually
+from tools.lab.emulator.functions import Functions
 from tools.lab.emulator.pool import MAX_ENVIRONMENTS, Function
 
 if TYPE_CHECKING:
@@ -131,6 +132,28 @@ def test_caller_does_not_wait_behind_queued_events(
             assert caller.result(timeout=30).error is None
         finally:
             function.kill()
+
+
+def test_new_event_does_not_wait_behind_the_backlog_of_a_stall(
+    aws: AwsEmulator, tmp_path: Path
+) -> None:
+    function, release = _copy_worker(aws, timeout_seconds=120), tmp_path / "release"
+    functions = Functions(aws.scheduler, (), put_metric=lambda *_, **__: None)
+    functions.by_name["Worker"] = function
+    functions.async_queue_stalled = True
+    try:
+        for _ in range(100):
+            functions.invoke_async("Worker", json.dumps({"until_file": str(release)}).encode())
+        # The scheduler starts its tasks in order, so all events have then met the stall.
+        is_queued = threading.Event()
+        aws.scheduler.run(1, is_queued.set)
+        assert is_queued.wait(30)
+        functions.async_queue_stalled = False
+        eventually(function.environments, seconds=30)
+        functions.invoke_async("Worker", b"{}")
+        eventually(lambda: functions.invocations, seconds=30)
+    finally:
+        functions.kill()
 
 
 def test_killed_idle_environment_is_replaced(aws: AwsEmulator) -> None:

@@ -177,6 +177,8 @@ class AwsEmulator:
         self.faults.clear()
         self.functions.kill()
         self._server.close()
+        for client in self._clients.values():
+            client.close()
         ec2_corrections.install(None)
         route_tables.install(lambda *_: None, lambda: 0.0, lambda: False)
         self.journal.close()

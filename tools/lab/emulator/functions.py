@@ -8,18 +8,21 @@ import time
 from typing import TYPE_CHECKING
 
 from tools.lab.emulator.pool import Function
+from tools.lab.emulator.scheduler import Scheduler
 from tools.lab.emulator.wire import Reply, Request, WireError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from tools.lab.emulator.runtime import FunctionSpec, Invocation
-    from tools.lab.emulator.scheduler import Scheduler
 
     PutMetric = Callable[..., None]
     """Records an AWS metric, given its namespace, name, optional value and dimensions."""
 
 _STALL_POLL_SECONDS = 0.5
+# With its default quota of 1,000 environments, Lambda runs a new event immediately, even if an
+# outage has left hundreds in the queue. Those events must not use all of this machine's capacity.
+_BACKLOG_THREADS = 2
 
 
 class Functions:
@@ -45,6 +48,7 @@ class Functions:
         """If True, asynchronous events stay queued while synchronous invocations still work, as in
         the AWS outage of October 20, 2025."""
         self._scheduler = scheduler
+        self._backlog = Scheduler(_BACKLOG_THREADS)
         self._retry_seconds = retry_seconds
         self._put_metric = put_metric
         self._subscribers: list[Callable[[Invocation], None]] = []
@@ -96,7 +100,7 @@ class Functions:
     def _attempt(self, function: Function, payload: bytes, queued_at: float, failures: int) -> None:
         if self.async_queue_stalled:
             retry = lambda: self._attempt(function, payload, queued_at, failures)  # noqa: E731
-            self._scheduler.run(_STALL_POLL_SECONDS, retry)
+            self._backlog.run(_STALL_POLL_SECONDS, retry)
             return
         try:
             if self.invoke(function.spec.arn, payload, is_async=True).error is None:
@@ -113,6 +117,7 @@ class Functions:
 
     def kill(self) -> None:
         """Kill the execution environments of all functions."""
+        self._backlog.close()
         for function in self.by_name.values():
             function.kill()
 

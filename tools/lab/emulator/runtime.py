@@ -125,8 +125,8 @@ class Environment:
         # init phase can use up the function's timeout while other tests keep this machine busy.
         set_session_priority(pid=self.pid)
         assert self._process.stdout  # noqa: S101 - stdout is a pipe
-        self._pipe = self._process.stdout.fileno()
-        os.set_blocking(self._pipe, False)
+        self._pipe = self._process.stdout
+        os.set_blocking(self._pipe.fileno(), False)
         threading.Thread(target=self._watch, daemon=True, name=f"watch-{spec.name}").start()
 
     @property
@@ -225,6 +225,8 @@ class Environment:
             poller.poll()
             if not self._read_pipe():
                 break
+        with self._log_lock:
+            self._pipe.close()
         code = self._process.wait()
         self._messages.put(("exit", code))
         self._work.put(None)
@@ -234,7 +236,7 @@ class Environment:
         """Read all available output. Return False at the end of the stream."""
         with self._log_lock:
             try:
-                while chunk := os.read(self._pipe, 65536):
+                while not self._pipe.closed and (chunk := os.read(self._pipe.fileno(), 65536)):
                     *lines, self._partial_line = (self._partial_line + chunk).split(b"\n")
                     self._lines += lines
             except BlockingIOError:

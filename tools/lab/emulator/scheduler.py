@@ -13,8 +13,8 @@ if TYPE_CHECKING:
 class Scheduler:
     """Runs tasks on a thread pool until it is closed."""
 
-    def __init__(self) -> None:
-        self._pool = concurrent.futures.ThreadPoolExecutor(64, "emulator-scheduler")
+    def __init__(self, threads: int = 64) -> None:
+        self._pool = concurrent.futures.ThreadPoolExecutor(threads, "emulator-scheduler")
         self._lock = threading.Lock()
         self._timers: set[threading.Timer] = set()
         self._closed = False

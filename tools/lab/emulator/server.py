@@ -18,6 +18,7 @@ import sys
 import threading
 import time
 import traceback
+import weakref
 from typing import TYPE_CHECKING
 
 from tools.lab.emulator.faults import FaultSwitch
@@ -73,6 +74,7 @@ class Server(socketserver.ThreadingMixIn, http.server.HTTPServer):
         self.journal = journal
         self.faults = faults
         self.closing = threading.Event()
+        self._connections = weakref.WeakSet[socket.socket]()
         self._thread = threading.Thread(
             target=self.serve_forever, args=(_POLL_SECONDS,), name="aws-emulator", daemon=True
         )
@@ -93,10 +95,20 @@ class Server(socketserver.ThreadingMixIn, http.server.HTTPServer):
         self._thread.start()
 
     def close(self) -> None:
-        """Stop serving and release all blocked calls."""
+        """Stop serving, release all blocked calls, and close all connections."""
         self.closing.set()
         self.shutdown()
         self.server_close()
+        # A node that has lost power never closes its connections, so their threads would not end.
+        for connection in list(self._connections):
+            with contextlib.suppress(OSError):
+                connection.shutdown(socket.SHUT_RDWR)
+
+    def get_request(self) -> tuple[socket.socket, object]:
+        """Accept a connection, and record it for `close`."""
+        connection, address = super().get_request()
+        self._connections.add(connection)
+        return connection, address
 
     def handle_error(self, request: object, client_address: object) -> None:
         """Print the exception, unless the client merely disconnected."""
