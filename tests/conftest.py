@@ -1,4 +1,4 @@
-"""pytest hooks that mark nightly folders, save CPU time and share it among the workers."""
+"""pytest hooks that mark slow and nightly tests, save CPU time and share it among the workers."""
 
 from __future__ import annotations
 
@@ -21,17 +21,14 @@ runtime.start_process = ForkedProcess  # type: ignore[assignment]
 gc.set_threshold(50_000)  # The imports and the collection create many objects, but little garbage.
 
 TESTS = Path(__file__).parent
-NIGHTLY_FOLDERS = ("e2e/packages",)
+FAST_FOLDERS = ("unit", "integration", "simulation")
+"""The folders of `make test`. Every test in another folder gets the marker `slow`."""
+NIGHTLY_FOLDERS = ("packages",)
 """Folders in which every test gets the marker `nightly`."""
-CPU_BOUND_FOLDERS = (
-    "e2e/exhaustive",
-    "e2e/generated_clusters",
-    "e2e/packages",
-    "e2e/simulation",
-    "simulation",
-    "unit",
-)
+CPU_BOUND_FOLDERS = ("generated_clusters", "packages", "simulation", "unit")
 """Folders whose tests may run at a lower priority, because no real timeout depends on them."""
+
+_functions_with_fast_case: set[str] = set()
 
 
 def _is_in(path: Path, folders: tuple[str, ...]) -> bool:
@@ -39,7 +36,7 @@ def _is_in(path: Path, folders: tuple[str, ...]) -> bool:
 
 
 def _is_mostly_waiting(item: pytest.Item) -> bool:
-    return _is_in(item.path, ("integration/agent", "e2e/agent"))
+    return _is_in(item.path, ("integration/agent", "hardening"))
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -62,7 +59,14 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """Mark the tests in `NIGHTLY_FOLDERS`."""
+    """Add the markers that follow from a test's folder, or from `slow_after_first`."""
+    if not _is_in(item.path, FAST_FOLDERS):
+        item.add_marker(pytest.mark.slow)
+    if item.get_closest_marker("slow_after_first") and not item.get_closest_marker("slow"):
+        function = item.nodeid.partition("[")[0]
+        if function in _functions_with_fast_case:
+            item.add_marker(pytest.mark.slow)
+        _functions_with_fast_case.add(function)
     if _is_in(item.path, NIGHTLY_FOLDERS):
         item.add_marker(pytest.mark.nightly)
 

@@ -28,17 +28,17 @@ PARALLEL = "-n 4 --dist loadfile --no-loadscope-reorder"
 
 # The test paths come last in each pytest command, so that `run_command` can replace them.
 FIXED_PARTS = {
-    "tests": (
-        f"{PYTEST} {PARALLEL} -m nightly "
-        "tests/e2e tests/tools tests/simulation tests/integration tests/unit"
-    ),
-    "cluster": f"{PYTEST} -m nightly tests/cluster",
-    "distros": f"{RUN} tools.lab.distributions",
+    "tests": [f"{PYTEST} {PARALLEL} -m nightly --ignore=tests/cluster tests/"],
+    "cluster": [
+        f"{PYTEST} {PARALLEL} -m 'nightly and not needs_idle_machine' tests/cluster",
+        f"{PYTEST} -m 'nightly and needs_idle_machine' tests/cluster",
+    ],
+    "distros": [f"{RUN} tools.lab.distributions"],
 }
 # A batch of `sim`, `generated` or `faults` also fails if one of its checks was never evaluated.
 RANDOM_PARTS = {
     "sim": [f"{RUN} tests.simulation --seeds 500 --first $SEED"],
-    "generated": [f"{RUN} tests.e2e.generated_clusters --seeds 200 --first $SEED"],
+    "generated": [f"{RUN} tests.generated_clusters --seeds 200 --first $SEED"],
     "faults": [
         f"CLUSTER_FIRST_SEED=$SEED CLUSTER_SEEDS={FULL_CYCLE} {PYTEST} tests/cluster/test_random.py"
     ],
@@ -96,7 +96,8 @@ def main() -> int:
     try:
         for part in [arguments.only] if arguments.only else parts:
             if part in FIXED_PARTS:
-                failures += run_command(FIXED_PARTS[part])
+                for command in FIXED_PARTS[part]:
+                    failures += run_command(command)
             else:
                 failures += run_random_part(RANDOM_PARTS[part], seconds)
     finally:  # Print the failures after Ctrl-C too.

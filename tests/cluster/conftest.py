@@ -18,7 +18,7 @@ from tests.cluster.harness import MEASUREMENTS_PROPERTY, fork_server
 from tests.cluster.harness.cluster import Cluster
 from tests.cluster.harness.observer import Outcome, run_case
 from tests.cluster.harness.scenario import Case, list_parameters
-from tests.cluster.harness.variants import find_missing_packages, start_cluster
+from tests.cluster.harness.variants import VARIANTS, find_missing_packages, start_cluster
 from tests.support.prerequisites import require
 from tools.lab.cluster import sandbox
 from tools.lab.cluster.node import BASE_IMAGE, CLEAN_ENVIRONMENT
@@ -56,7 +56,7 @@ def outcomes() -> list[Outcome]:
 @pytest.fixture
 def cluster(case: Case, outcomes: list[Outcome]) -> Iterator[Cluster]:  # noqa: ARG001 - for the hook
     """Start a new cluster. `pytest_pyfunc_call` checks each test that uses this fixture."""
-    missing = find_missing_packages()
+    missing = find_missing_packages(VARIANTS[case.variant])
     require(f"{', '.join(missing)}. Run: tools/install-packages.sh", available=not missing)
     with start_cluster(case) as running_cluster:
         yield running_cluster

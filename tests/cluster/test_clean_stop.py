@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from tests.cluster.harness.cluster import Cluster
 from tests.cluster.harness.scenario import ONE_MOVE, scenario
 from tests.cluster.test_emails import wait_for_email
-from tests.e2e.docs.pages import read_blocks
+from tests.docs.pages import read_blocks
 from tools.lab.deployment import CLUSTER_ID
 from tools.lab.mailbox import Mailbox
 

@@ -11,7 +11,7 @@ from tests.cluster.harness.cluster import Cluster
 from tests.cluster.harness.scenario import ONE_MOVE, scenario
 from tests.cluster.test_emails import NGINX_CONFIG
 from tests.cluster.test_tutorial import open_terminal
-from tests.e2e.docs.pages import read_blocks
+from tests.docs.pages import read_blocks
 from tools.lab.cluster.protocol import ClusterError
 from tools.lab.deployment import CLUSTER_ID
 

@@ -51,7 +51,7 @@ class Meter:
         return figures | {"resident_mb": round(pages * os.sysconf("SC_PAGE_SIZE") / 1e6, 1)}
 
 
-@scenario("reference")
+@scenario("reference", needs_idle_machine=True)
 def test_idle_agents_stay_within_their_limits(
     cluster: Cluster, record_property: Callable[[str, object], None]
 ) -> None:

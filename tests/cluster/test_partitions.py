@@ -42,7 +42,9 @@ def merge(cluster: Cluster, dc: str = "") -> None:
 
 
 @scenario("web", has_control=True, has_tuned_control=True, active_node="n2", restarts=1)
-@scenario("reference", "defaults", "overlay", "two-ips", active_node="n2", restarts=1)
+@scenario("reference", "defaults", "two-ips", active_node="n2", restarts=1)
+# If node attributes arrive late and abort the merge, Pacemaker restarts the ordered application.
+@scenario("overlay", needs_idle_machine=True, active_node="n2", restarts=1)
 @scenario("postgres", has_control=True, fenced_nodes=1)
 def test_client_notices_nothing_of_partition_and_merge(cluster: Cluster) -> None:
     partition_until_cluster_reacts(cluster)

@@ -55,7 +55,7 @@ def test_sandbox_leaves_nothing_behind_after_a_signal(number: signal.Signals) ->
     )
     assert root.stdout is not None
     assert root.stdout.readline() == b"ready\n"
-    pids = _list_process_tree(root.pid)
+    pids = list_process_tree(root.pid)
     assert len(pids) >= 2 * 3 + 2, "the command and both nodes must be running"
     assert _read_host_state() == before, "a running sandbox must not change the host"
     if number == signal.SIGINT:
@@ -65,9 +65,9 @@ def test_sandbox_leaves_nothing_behind_after_a_signal(number: signal.Signals) ->
     root.wait(15)
     root.stdout.close()
     deadline = time.monotonic() + 5
-    while time.monotonic() < deadline and any(map(_is_alive, pids)):
+    while time.monotonic() < deadline and any(map(is_alive, pids)):
         time.sleep(0.02)
-    assert not [pid for pid in pids if _is_alive(pid)]
+    assert not [pid for pid in pids if is_alive(pid)]
     assert _read_host_state() == before
     assert not sandbox.STATE.exists()
 
@@ -86,7 +86,7 @@ def _read_host_state() -> tuple[list[str], str, list[str]]:
     return interfaces, mounts, sorted(path.name for path in Path("/run").iterdir())
 
 
-def _list_process_tree(root: int) -> list[int]:
+def list_process_tree(root: int) -> list[int]:
     pids, parents = [root], {}
     for path in Path("/proc").iterdir():
         if path.name.isdigit() and (stat := _read_stat(int(path.name))):
@@ -96,7 +96,7 @@ def _list_process_tree(root: int) -> list[int]:
     return pids
 
 
-def _is_alive(pid: int) -> bool:
+def is_alive(pid: int) -> bool:
     stat = _read_stat(pid)
     return stat is not None and stat[0] != "Z"
 

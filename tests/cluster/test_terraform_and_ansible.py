@@ -21,9 +21,9 @@ from tests.cluster.harness.scenario import scenario
 from tests.cluster.harness.stock_agents import POLICY_NAME
 from tests.cluster.harness.terminal import Terminal
 from tests.cluster.test_migration import read_configuration
-from tests.e2e.deploy.releases import commit, export_previous_release, run_git
-from tests.e2e.deploy.terraform import prepare_terraform
-from tests.e2e.docs.pages import REAL_ACCOUNT, read_blocks
+from tests.deploy.releases import commit, export_previous_release, run_git
+from tests.deploy.terraform import prepare_terraform
+from tests.docs.pages import REAL_ACCOUNT, read_blocks
 from tests.support.ansible import prepare_control_node, write_program
 from tools.lab.deployment import ROOT, build_agent_config
 

@@ -1,6 +1,6 @@
 """Runs the commands of the tutorial, the README and docs/leave.md on a cluster that has `awseip`.
 
-The emulator already has the stack, whose deployment `tests/e2e/deploy` tests. To see the output
+The emulator already has the stack, whose deployment `tests/deploy` tests. To see the output
 from which the pages' examples are copied, run pytest with `-rP`.
 """
 
@@ -22,8 +22,8 @@ from tests.cluster.harness.scenario import ONE_MOVE, scenario
 from tests.cluster.harness.terminal import Terminal, find_install_command
 from tests.cluster.test_emails import wait_for_email
 from tests.cluster.test_migration import join as join_without_setup
-from tests.e2e.docs.ipv6_steps import add_ipv6
-from tests.e2e.docs.pages import Block, list_missing_lines, read_blocks
+from tests.docs.ipv6_steps import add_ipv6
+from tests.docs.pages import Block, list_missing_lines, read_blocks
 from tools.lab.cluster.protocol import ClusterError
 from tools.lab.deployment import CLUSTER_ID
 from tools.lab.mailbox import Mailbox
@@ -188,7 +188,9 @@ def test_doctors_pass_in_a_trial_with_an_overlay_ip(cluster: Cluster) -> None:
 
 
 # The downtime is that of `awseip`, whose AWS CLI is slow on a busy machine.
-@scenario("fenced-web", migrates_from="awseip", downtime_seconds=120, **ONE_MOVE)
+@scenario(
+    "fenced-web", migrates_from="awseip", needs_idle_machine=True, downtime_seconds=120, **ONE_MOVE
+)
 def test_arbiter_only_watches_during_the_trial(cluster: Cluster) -> None:
     (start,) = read_blocks("trial.md", "Start the trial")
     (end,) = read_blocks("trial.md", "End the trial")

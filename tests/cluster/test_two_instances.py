@@ -18,7 +18,7 @@ import pytest
 
 from tests.cluster.harness.client_network import ClientNetwork
 from tests.cluster.harness.terminal import Terminal, find_install_command
-from tests.e2e.docs.pages import read_blocks
+from tests.docs.pages import read_blocks
 from tools.lab.cluster import network, sandbox
 from tools.lab.cluster.real import RealCluster
 from tools.lab.cluster.systemd_node import SystemdNode

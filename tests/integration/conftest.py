@@ -4,6 +4,7 @@ from tests.support.stack_fixtures import (  # noqa: F401
     aws,
     cluster,
     dashboard,
+    each_store,
     invocations,
     local,
     local_reconciler,

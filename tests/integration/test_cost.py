@@ -166,6 +166,7 @@ def read_cost_row(service: str) -> list[float]:
     return [float(number) for number in re.findall(r"[\d.]*\d", cells.replace(",", ""))]
 
 
+@pytest.mark.slow
 def test_cost_page_has_the_measured_usage_of_a_two_node_cluster(
     cluster: Cluster, local_reconciler: LocalReconciler
 ) -> None:

@@ -79,6 +79,7 @@ def test_report_with_another_version_is_rejected(cluster: Cluster, case: str) ->
     assert_rejected_by_both_transports(cluster, detail, format_error("the report", case))
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("is_registered", [True, False])
 @pytest.mark.parametrize("case", VERSIONS)
 def test_report_is_rejected_if_the_item_has_another_version(

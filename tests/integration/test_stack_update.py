@@ -54,6 +54,7 @@ def eventually(condition: Callable[[], Any], description: str, seconds: float = 
         time.sleep(0.02)
 
 
+@pytest.mark.slow
 def test_update_during_ec2_call_loses_no_report_or_history_entry(
     aws: AwsEmulator, cluster: Cluster, invocations: Invocations, update: Update
 ) -> None:

@@ -13,6 +13,8 @@ from tests.simulation.faults import Fault
 from tests.simulation.model.pacemaker import Options
 from tests.simulation.plans import Plan
 
+pytestmark = pytest.mark.slow
+
 PLAN = Plan(options=Options(token_seconds=3.0))
 PARTITION = Fault("partition", at=1.0, seconds=40.0)
 

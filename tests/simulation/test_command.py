@@ -11,6 +11,7 @@ from tests.simulation.faults import Fault
 from tests.simulation.plans import Plan, make_plan
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_seed_passes_all_checks(seed: int) -> None:
     assert not run(make_plan(seed)).violations

@@ -16,6 +16,7 @@ PLAN = Plan(has_fallback=True)
 OUTAGE = Fault("dynamodb_outage", 0, 40)
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize(
     ("outage", "fault", "kind"),
     [("lambda_outage", "power_loss", "elastic"), ("dynamodb_outage", "reboot", "overlay")],
@@ -29,21 +30,25 @@ def test_node_takes_the_ip_during_an_outage_and_the_arbiter_adopts_the_move(
     assert (outcome.moves, outcome.grants) == (1, {"fallback": 1})
 
 
+@pytest.mark.slow
 def test_node_that_has_rebooted_during_the_outage_takes_the_ip() -> None:
     outcome = run_scenario(PLAN, OUTAGE, Fault("reboot", 1, 5, node=1), Fault("power_loss", 22, 18))
     assert outcome.serving_at_end == "n2"
 
 
+@pytest.mark.slow
 def test_short_outage_during_a_partition_causes_no_move() -> None:
     outcome = run_scenario(PLAN, Fault("partition", 0, 40), Fault("lambda_outage", 15, 12))
     assert (outcome.moves, outcome.downtime_seconds) == (0, 0)
 
 
+@pytest.mark.slow
 def test_partition_during_an_outage_causes_one_move_and_no_downtime() -> None:
     outcome = run_scenario(PLAN, Fault("lambda_outage", 0, 90), Fault("partition", 5, 75))
     assert (outcome.serving_at_end, outcome.moves, outcome.downtime_seconds) == ("n2", 1, 0)
 
 
+@pytest.mark.slow
 def test_node_does_not_wait_for_a_rival_whose_instance_is_stopped() -> None:
     faults = (
         Fault("partition", 0, 50),
@@ -53,12 +58,14 @@ def test_node_does_not_wait_for_a_rival_whose_instance_is_stopped() -> None:
     assert run_scenario(PLAN, *faults).serving_at_end == "n2"
 
 
+@pytest.mark.slow
 def test_majority_does_not_wait_for_a_rival_that_must_stop_without_quorum() -> None:
     faults = Fault("partition", 0, 40), Fault("lambda_outage", 2, 38)
     outcome = run_scenario(replace(PLAN, size=3), *faults)
     assert (outcome.serving_at_end, outcome.grants) == ("n2", {"fallback": 1})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("report_fault", "reconciler_at"),
     [(Fault("dropped_reports", 34, 40), 43), (Fault("delayed_reports", 0, 74, 1, 0.8), 55)],

@@ -8,6 +8,8 @@ from tests.simulation.episodes import run_scenario
 from tests.simulation.faults import NEEDS_FALLBACK, TAKEOVER_LIMITS, Fault
 from tests.simulation.plans import Plan
 
+pytestmark = pytest.mark.slow
+
 POWER_LOSS = Fault("power_loss", 5, 35)
 
 

@@ -17,16 +17,19 @@ from tools.lab.limits import Limit
 GROUP = Plan(options=Options(("eip", "vip", "web")), ips={"eip": "elastic", "vip": "overlay"})
 
 
+@pytest.mark.slow
 def test_all_ips_of_a_group_follow_a_switchover() -> None:
     outcome = run_scenario(GROUP, Fault("switchover", seconds=20, node=1))
     assert (outcome.serving_at_end, outcome.grants) == ("n2", {"failover-request": 2})
 
 
+@pytest.mark.slow
 def test_forced_failover_moves_the_ip_in_a_split_brain_and_the_merge_keeps_it_there() -> None:
     outcome = run_scenario(Plan(), Fault("partition", 0, 30), Fault("failover", 10, 15, 1, 1.0))
     assert (outcome.serving_at_end, outcome.moves, outcome.downtime_seconds) == ("n2", 1, 0)
 
 
+@pytest.mark.slow
 def test_forced_failover_to_a_slow_node_in_a_split_brain_moves_the_ip_once() -> None:
     """The request favors n2, while only n1 runs the whole service for 40 s."""
     plan = Plan(options=Options(("eip", "web")), ips={"eip": "elastic"})
@@ -40,18 +43,21 @@ def test_forced_failover_to_a_slow_node_in_a_split_brain_moves_the_ip_once() -> 
     assert (outcome.serving_at_end, outcome.moves) == ("n2", 1)
 
 
+@pytest.mark.slow
 def test_standby_node_takes_over_when_the_active_node_dies_in_a_split_brain() -> None:
     outcome = run_scenario(Plan(), Fault("partition", 0, 40), Fault("power_loss", 15, 25))
     assert outcome.serving_at_end == "n2"
     assert outcome.downtime_seconds <= 5
 
 
+@pytest.mark.slow
 def test_node_that_is_fenced_but_powered_on_loses_the_ip() -> None:
     plan = Plan(options=Options(fencing="network"))
     outcome = run_scenario(plan, Fault("broken_fencing", 0, 25), Fault("partition", 0, 25))
     assert (outcome.serving_at_end, outcome.grants) == ("n2", {"fenced": 1})
 
 
+@pytest.mark.slow
 def test_switchover_that_ec2_denies_returns_the_service_to_its_ip() -> None:
     refusal = Fault("refused_interface", 0.6, 40, node=1)  # It begins after the dry run.
     outcome = run_scenario(Plan(), Fault("switchover", 0, 1, node=1), refusal)
@@ -59,6 +65,7 @@ def test_switchover_that_ec2_denies_returns_the_service_to_its_ip() -> None:
     assert 0 < outcome.downtime_seconds <= 25
 
 
+@pytest.mark.slow
 def test_unfinished_move_does_not_resume_to_a_node_that_has_died() -> None:
     outcome = run_scenario(
         Plan(),
@@ -70,22 +77,26 @@ def test_unfinished_move_does_not_resume_to_a_node_that_has_died() -> None:
     assert outcome.serving_at_end == "n1"
 
 
+@pytest.mark.slow
 def test_clones_get_no_ip_even_if_all_members_are_down() -> None:
     faults = Fault("clone", 0, 50, amount=1.0), Fault("power_loss_everywhere", 10, 40)
     assert "active-node-silent" not in run_scenario(Plan(), *faults).grants
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("kind", ["ban_everywhere", "power_loss_everywhere"])
 def test_lasting_outage_opens_down_in_time(kind: str) -> None:
     outcome = run_scenario(Plan(), Fault(kind, 0, OUTAGE_SECONDS))
     assert outcome.alerted_after_seconds <= Limit.DOWN_ALERT.seconds < outcome.downtime_seconds
 
 
+@pytest.mark.slow
 def test_replacement_node_takes_over() -> None:
     outcome = run_scenario(Plan(), Fault("replacement", 0, 10, 1), Fault("power_loss", 40, 20))
     assert outcome.serving_at_end == "n2"
 
 
+@pytest.mark.slow
 def test_member_without_its_tag_still_takes_over() -> None:
     outcome = run_scenario(Plan(), Fault("removed_tag", 0, 150, 1, 0), Fault("power_loss", 130, 20))
     assert outcome.serving_at_end == "n2"

@@ -21,6 +21,7 @@ FAILED_START = (
 """The active node sees the service start on n2. Its report arrives after that start has failed."""
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("size", [2, 3, 5])
 def test_planned_move_reaches_a_node_whose_agent_is_dead(size: int) -> None:
     outcome = run_scenario(Plan(size=size), DEAD_TARGET, Fault("standby_mode", 5, 20))
@@ -28,6 +29,7 @@ def test_planned_move_reaches_a_node_whose_agent_is_dead(size: int) -> None:
     assert outcome.delay_seconds <= Limit.TAKEOVER.seconds
 
 
+@pytest.mark.slow
 def test_third_node_is_the_witness_after_the_active_node_loses_power() -> None:
     outcome = run_scenario(Plan(size=3), DEAD_TARGET, Fault("power_loss", 5, 25))
     assert (outcome.serving_at_end, outcome.grants) == ("n2", {"witness": 1})
@@ -38,6 +40,7 @@ def test_delayed_witness_does_not_move_the_ip_to_a_node_whose_start_has_failed()
     assert "witness" not in outcome.grants
 
 
+@pytest.mark.slow
 def test_witness_does_not_take_the_ip_from_a_node_that_serves_in_another_partition() -> None:
     """With quorum, only the own claim of n2 could take the IP."""
     plan = Plan(size=3, options=Options(stops_without_quorum=False))

@@ -36,7 +36,7 @@ from tests.simulation.model.pacemaker import Cib, Options, Pacemaker, Stack
 from tests.simulation.model.region import Region
 from tests.simulation.plans import Episode, Plan
 from tests.simulation.safety import SafetyObserver
-from tests.simulation.speedups import use_fast_copies
+from tests.support.agent.speedups import use_fast_copies
 
 CLUSTER_ID = "web"
 SAMPLE_SECONDS = 0.25

@@ -8,7 +8,7 @@ from pathlib import Path
 from eip_agent import __version__
 
 from tests import ROOT
-from tests.e2e.deploy.releases import clone_working_tree, run_git
+from tests.deploy.releases import clone_working_tree, run_git
 from tests.support.prerequisites import require
 
 PROGRAMS = ROOT / ".venv-e2e/bin"

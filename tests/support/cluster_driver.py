@@ -15,8 +15,10 @@ from typing import TYPE_CHECKING, Any
 from eip_arbiter.aws.dynamodb import DynamoDbStore
 from eip_contract.address import Address
 from eip_contract.envelope import build_event_source
+from eip_contract.records import to_map
 from eip_contract.report import DETAIL_TYPE, NodeReport, RequestProgress, RequestState
 from eip_contract.state import ClusterState
+from eip_contract.state_item import to_attribute
 
 from tests.support.builders import node_report
 from tests.support.invocations import Invocations, Item
@@ -137,9 +139,8 @@ class Cluster:
     @property
     def snapshot(self) -> ClusterState:
         """The cluster's state, as the production store reads it."""
-        state = DynamoDbStore(self.aws.client("dynamodb", "inspector"), self.table_name).read(
-            self.id
-        )
+        dynamodb = DynamoDbStore(self.aws.client("dynamodb", "inspector"), self.table_name)
+        state = (self.local.memory_store or dynamodb).read(self.id)
         assert state is not None
         return state
 
@@ -177,15 +178,19 @@ class Cluster:
 
     def history(self, kind: str = "") -> list[Item]:
         """Return the cluster's history entries, oldest first."""
-        response = self.aws.client("dynamodb", "inspector").query(
-            TableName=self.table_name,
-            KeyConditionExpression="pk = :pk AND begins_with(sk, :history)",
-            ExpressionAttributeValues={
-                ":pk": {"S": f"cluster#{self.id}"},
-                ":history": {"S": "history#"},
-            },
-        )
-        return [item for item in response["Items"] if not kind or item["kind"]["S"] == kind]
+        if store := self.local.memory_store:
+            entries = map(to_map, reversed(store.read_history(self.id, len(store.history))))
+            items = [to_attribute(entry)["M"] for entry in entries]
+        else:
+            items = self.aws.client("dynamodb", "inspector").query(
+                TableName=self.table_name,
+                KeyConditionExpression="pk = :pk AND begins_with(sk, :history)",
+                ExpressionAttributeValues={
+                    ":pk": {"S": f"cluster#{self.id}"},
+                    ":history": {"S": "history#"},
+                },
+            )["Items"]
+        return [item for item in items if not kind or item["kind"]["S"] == kind]
 
     def granted_terms(self) -> list[int]:
         """Return the terms of the grants in the history, oldest first."""

@@ -2,22 +2,29 @@
 
 from collections.abc import Mapping, Sequence
 
-from eip_arbiter.arbitration.notifications import Notification
+from eip_arbiter.arbitration.notifications import HEARTBEAT, Notification
 
 
-class NullNotifier:
-    """A notifier that discards all notifications, for an arbiter without an event bus."""
+class RecordingNotifier:
+    """A notifier that records all notifications except heartbeats in `records`."""
+
+    def __init__(self) -> None:
+        self.records: list[Notification] = []
 
     def enqueue(self, notification: Notification) -> None:
-        """Discard the notification."""
+        if notification.detail_type != HEARTBEAT:
+            self.records.append(notification)
 
     def flush(self) -> bool:
-        """Report that no notification was lost."""
         return True
 
-    def send(self, _notification: Notification) -> bool:
-        """Discard the notification, and report that it was accepted."""
+    def send(self, notification: Notification) -> bool:
+        self.enqueue(notification)
         return True
+
+    @property
+    def kinds(self) -> list[str]:
+        return [notification.detail_type for notification in self.records]
 
 
 class RecordingMailer:

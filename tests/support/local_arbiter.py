@@ -10,10 +10,10 @@ from __future__ import annotations
 import json
 import re
 import time
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
-from typing import Any, Self
+from typing import Any, Self, cast
 
 import boto3
 from botocore.config import Config
@@ -31,9 +31,10 @@ from eip_arbiter.config import read_settings
 from eip_contract.report import NodeReport
 
 from tests.support.cluster_driver import Cluster
-from tests.support.fake_notifier import NullNotifier
+from tests.support.fake_notifier import RecordingNotifier
 from tests.support.fake_telemetry import FakeTelemetry
 from tests.support.lambda_context import FakeLambdaContext
+from tests.support.memory_store import MemoryStore
 from tools.lab.emulator.cloud import AwsEmulator
 
 LONG_TIMEOUTS = Config(connect_timeout=30, read_timeout=30)
@@ -118,6 +119,7 @@ class LocalArbiter:
         now_ms: The arbiter's current time.
         telemetry: The recorded log lines and metrics.
         calls: The recorded DynamoDB and EC2 calls.
+        memory_store: The table that replaces DynamoDB during `use_memory_store`, or None.
     """
 
     def __init__(self, aws: AwsEmulator) -> None:
@@ -137,8 +139,9 @@ class LocalArbiter:
         )
         self.fleet = DynamoDbFleetStore(dynamodb, self.settings.table_name)
         self._ec2_reader = build_ec2(self.settings, ec2)
+        self.memory_store: MemoryStore | None = None
         self._settled: HealthyClusterItems | None = None
-        self._arbiter = replace(assembled, notifier=NullNotifier(), clock=lambda: self.now_ms)
+        self._arbiter = replace(assembled, notifier=RecordingNotifier(), clock=lambda: self.now_ms)
         self.timeouts_ms = {
             name: int(1000 * aws.functions.get(name).spec.timeout_seconds)
             for name in ("Arbitration", "Api", "Reconciler")
@@ -151,7 +154,16 @@ class LocalArbiter:
 
     @arbiter.setter
     def arbiter(self, arbiter: Arbiter) -> None:
-        self._arbiter = arbiter
+        self._arbiter = replace(arbiter, store=self.memory_store) if self.memory_store else arbiter
+
+    @contextmanager
+    def use_memory_store(self) -> Iterator[None]:
+        """Replace DynamoDB with an empty table in memory during a block."""
+        arbiter, fleet = self._arbiter, self.fleet
+        self.memory_store = MemoryStore()
+        self.arbiter, self.fleet = arbiter, cast("DynamoDbFleetStore", self.memory_store)
+        yield
+        self.memory_store, self._arbiter, self.fleet = None, arbiter, fleet
 
     def deliver(self, report: NodeReport, after_seconds: float = 0.1) -> None:
         """Advance the clock by `after_seconds`, and deliver a report to the arbiter."""
@@ -169,6 +181,9 @@ class LocalArbiter:
         updates the time of the stored report, because delivering each heartbeat would be slow.
         """
         self.wait(seconds)
+        if self.memory_store:
+            self.memory_store.set_report_time(cluster.id, instance_id, self.now_ms)
+            return
         table = cluster.aws.client("dynamodb", "lab")
         with suppress(table.exceptions.ConditionalCheckFailedException):
             table.update_item(
@@ -238,7 +253,8 @@ class LocalArbiter:
         The first cluster reaches this state through reports. Later two-node clusters get a copy of
         the first cluster's items.
         """
-        if self._settled is None or len(cluster.world.nodes) != SETTLED_NODES:
+        can_copy = len(cluster.world.nodes) == SETTLED_NODES and not self.memory_store
+        if self._settled is None or not can_copy:
             # A report after the grant proves that n1 can reach AWS.
             self.wait(-0.001)
             self.deliver(cluster.claims("n1", lost=()))
@@ -246,7 +262,7 @@ class LocalArbiter:
                 self.deliver(cluster.stands_by(node))
             self.wait(0.001)
             self.deliver(cluster.runs("n1", for_ms=0))
-            if len(cluster.world.nodes) == SETTLED_NODES:
+            if can_copy:
                 self._settled = HealthyClusterItems.from_cluster(cluster, self.now_ms)
         else:
             self._settled.copy_to(cluster, self.now_ms)

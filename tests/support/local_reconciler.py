@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from eip_arbiter.arbitration.notifications import HEARTBEAT, Notification
 from eip_arbiter.aws.ec2 import Ec2, Providers
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.health.checker import ClusterHealth, FleetReader, HealthChecker
@@ -16,34 +15,12 @@ from eip_arbiter.reconciler.loop import Reconciler
 from eip_contract.report import NodeReport
 
 from tests.support.cluster_driver import Cluster
-from tests.support.fake_notifier import RecordingMailer
+from tests.support.fake_notifier import RecordingMailer, RecordingNotifier
 from tests.support.lambda_context import FakeLambdaContext
 from tests.support.local_arbiter import LocalArbiter
 
 HEALTHY_GAUGES = {"Down": 0, "AtRisk": 0, "Unchecked": 0}
 """The gauges of a healthy fleet."""
-
-
-class RecordingNotifier:
-    """A notifier that records all notifications except heartbeats in `records`."""
-
-    def __init__(self) -> None:
-        self.records: list[Notification] = []
-
-    def enqueue(self, notification: Notification) -> None:
-        if notification.detail_type != HEARTBEAT:
-            self.records.append(notification)
-
-    def flush(self) -> bool:
-        return True
-
-    def send(self, notification: Notification) -> bool:
-        self.enqueue(notification)
-        return True
-
-    @property
-    def kinds(self) -> list[str]:
-        return [notification.detail_type for notification in self.records]
 
 
 class SingleClusterEc2(Ec2):
@@ -102,7 +79,8 @@ class LocalReconciler:
         self.reconciler = Reconciler(
             arbiter=local.arbiter,
             ec2=SingleClusterEc2(local.ec2, cluster.id, providers),
-            fleet_store=IsolatedFleetStore(local.dynamodb, cluster.table_name),
+            fleet_store=local.memory_store
+            or IsolatedFleetStore(local.dynamodb, cluster.table_name),
             gauges=self.gauges.append,
             sleep=local.wait,
             mailer=self.mailer,

@@ -28,7 +28,7 @@ from eip_arbiter.reconciler.dry_runs import get_day
 from tests import ROOT
 from tests.support.cleanup import remove_new_resources
 from tests.support.cluster_driver import Cluster
-from tests.support.fake_notifier import NullNotifier
+from tests.support.fake_notifier import RecordingNotifier
 from tests.support.invocations import Invocations
 from tests.support.local_arbiter import LocalArbiter, client
 from tests.support.local_reconciler import LocalReconciler
@@ -41,6 +41,8 @@ if TYPE_CHECKING:
 
 _numbers = itertools.count(1)
 NewCluster = Callable[..., Cluster]
+needs_dynamodb = pytest.mark.parametrize("each_store", ["dynamodb"], indirect=True)
+"""Exempts a test that counts or interrupts DynamoDB's calls from its module's `each_store`."""
 
 
 @pytest.fixture(scope="module")
@@ -80,6 +82,24 @@ def local(module_arbiter: LocalArbiter) -> Iterator[LocalArbiter]:
     module_arbiter.clear_records()
     yield module_arbiter
     module_arbiter.arbiter = arbiter
+
+
+@pytest.fixture(params=["memory", pytest.param("dynamodb", marks=pytest.mark.slow)])
+def each_store(
+    request: pytest.FixtureRequest, aws: AwsEmulator, local: LocalArbiter
+) -> Iterator[None]:
+    """Run a test of the arbiter's logic on the in-memory store, and in CI also on DynamoDB.
+
+    Calls to the emulated DynamoDB take most of the time of such a test. The test must not invoke a
+    Lambda function, or use the table directly.
+    """
+    if request.param == "dynamodb":
+        yield
+        return
+    since = aws.journal.now()
+    with local.use_memory_store():
+        yield
+    assert not aws.journal.calls(since=since, service="dynamodb"), "the test needs DynamoDB"
 
 
 def choose_cluster_id(local: LocalArbiter) -> str:
@@ -182,7 +202,7 @@ def enable_overlay_ips(
         telemetry=local.telemetry,
         for_routes=for_routes or make,
     )
-    local.arbiter = replace(arbiter, notifier=NullNotifier(), clock=lambda: local.now_ms)
+    local.arbiter = replace(arbiter, notifier=RecordingNotifier(), clock=lambda: local.now_ms)
 
 
 @pytest.fixture

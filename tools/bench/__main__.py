@@ -15,7 +15,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from tests.cluster.harness.variants import find_missing_packages
+from tests.cluster.harness.variants import VARIANTS, find_missing_packages
 from tools.bench import RESULTS_FILE, cold_start, page, scale, scenarios, store
 from tools.bench.downtime_tables import CASES, SERVICES, SOLUTIONS
 from tools.lab.cluster import sandbox
@@ -74,7 +74,7 @@ def _parse_arguments() -> argparse.Namespace:
 
 def _run_selected(args: argparse.Namespace, file: Path) -> None:
     failed = []
-    missing = [*sandbox.find_missing_requirements(), *find_missing_packages()]
+    missing = [*sandbox.find_missing_requirements(), *find_missing_packages(*VARIANTS.values())]
     for number, name in enumerate(args.only, 1):
         if name in _CLUSTER_BENCHMARKS and missing:
             print(f"Skipping {name}. Missing: {'; '.join(missing)}")

@@ -23,7 +23,7 @@ from eip_contract.state_item import to_attribute
 from moto import mock_aws
 
 from tests.support import builders
-from tests.support.fake_notifier import NullNotifier, RecordingMailer
+from tests.support.fake_notifier import RecordingMailer, RecordingNotifier
 from tests.support.fake_telemetry import FakeTelemetry
 
 TABLE = "state"
@@ -169,7 +169,7 @@ def measure_reconciler(clusters: int) -> dict[str, Any]:
         telemetry=FakeTelemetry(),
         policy=builders.POLICY,
         clock=lambda: builders.NOW,
-        notifier=NullNotifier(),
+        notifier=RecordingNotifier(),
     )
     reconciler = Reconciler(
         arbiter,

@@ -169,7 +169,7 @@ def check_release(
     yield from check_with_systemd(release, old, new)
     release.run(["make", "-C", f"/{PROJECT}", ".venv/.dev"], seconds=900, network=True)
     # With CI=true, a missing package fails the tests instead of skipping them.
-    pytest = "env CI=true .venv/bin/python -m pytest tests/e2e/pacemaker tests/cluster"
+    pytest = "env CI=true .venv/bin/python -m pytest tests/pacemaker tests/cluster"
     script = f'cd /{PROJECT} && exec {pytest} "$@" > /{PYTEST_LOG} 2>&1'
     result = release.run(
         ["sh", "-c", script, "sh", *pytest_options], seconds=_PYTEST_TIMEOUT_SECONDS

@@ -48,6 +48,11 @@ class ClientNetwork:
         environment.aws.journal.subscribe(self._on_journal_entry)
         self._update_route()
 
+    @property
+    def pid(self) -> int:
+        """The ID of a process in the namespace."""
+        return self._namespace.pid
+
     def enter(self) -> None:
         """Move the calling thread into the namespace. Its future subprocesses inherit that."""
         with Path(f"/proc/{self._namespace.pid}/ns/net").open("rb") as namespace:

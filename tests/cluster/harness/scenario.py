@@ -55,6 +55,7 @@ class Case:
     migrates_from: str = ""
     known_defect: KnownDefect | None = None
     has_tuned_control: bool = False
+    needs_idle_machine: bool = False
     is_control: bool = False
     is_tuned: bool = False
 
@@ -77,6 +78,7 @@ def scenario(
     migrates_from: str = "",
     known_defect: KnownDefect | None = None,
     has_tuned_control: bool = False,
+    needs_idle_machine: bool = False,
     **limits: Any,
 ) -> Callable[[Callable[..., None]], Callable[..., None]]:
     """Run a test on some variants. Repeat the decorator for variants that need other limits.
@@ -91,6 +93,8 @@ def scenario(
         known_defect: Makes the case a strict expected failure.
         has_tuned_control: Also run the scenario on a control in which Pacemaker ignores a failed
             monitor of `awseip`.
+        needs_idle_machine: The result depends on the machine's speed, so the case must run alone.
+            That always applies to a control, whose only purpose is a measurement.
         **limits: The fields of `Limits`.
     """
     cases = [
@@ -103,6 +107,7 @@ def scenario(
             migrates_from,
             known_defect,
             has_tuned_control,
+            needs_idle_machine,
         )
         for name in variants
     ]
@@ -128,6 +133,8 @@ def build_marks(case: Case) -> list[pytest.MarkDecorator]:
     marks = [pytest.mark.real_cluster, pytest.mark.timeout(_TIMEOUT_SECONDS)]
     if not case.in_ci:
         marks.append(pytest.mark.nightly)
+    if case.needs_idle_machine or case.is_control:
+        marks.append(pytest.mark.needs_idle_machine)
     if defect := case.known_defect:
         marks.append(pytest.mark.xfail(reason=defect.reason, raises=KnownDefectError, strict=True))
     return marks

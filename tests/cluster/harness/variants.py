@@ -39,11 +39,13 @@ FILE_BY_PACKAGE = {
     "awscli": Path("/usr/bin/aws"),
     "corosync-qdevice": Path("/usr/sbin/corosync-qdevice"),
     "corosync-qnetd": QUORUM_SERVER,
+    "curl": Path("/usr/bin/curl"),
     "fence-agents": FENCE_AGENT,
     "mariadb-server": Path("/usr/bin/mariadb-install-db"),
     "nginx": Path("/usr/sbin/nginx"),
     "postgresql": BIN_DIR / "initdb",
     "python3-boto3": Path("/usr/lib/python3/dist-packages/boto3"),
+    "python3-requests": Path("/usr/lib/python3/dist-packages/requests"),
     "redis-server": Path("/usr/bin/redis-server"),
     "resource-agents-paf": Path("/usr/lib/ocf/resource.d/heartbeat/pgsqlms"),
 }
@@ -78,6 +80,7 @@ class Variant:
 
     Attributes:
         create_service: Returns the service, which is not installed yet.
+        service_packages: The Debian packages that the service needs.
         size: The number of nodes.
         token_ms: Corosync's token timeout. The default is Corosync's own.
         transport: Corosync's transport.
@@ -102,6 +105,7 @@ class Variant:
     """
 
     create_service: Callable[[Environment], Service]
+    service_packages: Sequence[str] = ("nginx",)
     size: int = 2
     token_ms: int = 3000
     transport: str = "knet"
@@ -144,6 +148,7 @@ _CLONE = Variant(
 )
 _REDIS = _Fenced(
     Redis,
+    service_packages=["redis-server"],
     defaults={"resource-stickiness": "100", "migration-threshold": "INFINITY"},
     placement=[
         "constraint colocation add eip with Promoted redis-clone",
@@ -173,6 +178,7 @@ VARIANTS: Mapping[str, Variant] = {
     "hardened-udpu": replace(_FENCED_WEB, has_systemd=True, transport="udpu"),
     "postgres": _Fenced(
         Postgres,
+        service_packages=["postgresql", "resource-agents-paf"],
         defaults={"resource-stickiness": "10", "migration-threshold": "5"},  # As in PAF's guides.
         followed_resource="db-clone",
         placement=[
@@ -182,6 +188,7 @@ VARIANTS: Mapping[str, Variant] = {
     ),
     "mariadb": _Fenced(
         MariaDb,
+        service_packages=["mariadb-server"],
         defaults={"resource-stickiness": "100", "migration-threshold": "INFINITY"},
         placement=[
             "constraint colocation add eip with Promoted db-clone",
@@ -246,9 +253,16 @@ VARIANTS: Mapping[str, Variant] = {
 }
 
 
-def find_missing_packages() -> list[str]:
-    """Return the missing Debian packages that the variants need in addition to Pacemaker."""
-    return [package for package, file in FILE_BY_PACKAGE.items() if not file.exists()]
+def find_missing_packages(*variants: Variant) -> list[str]:
+    """Return the missing Debian packages that some variants need in addition to Pacemaker."""
+    packages = {"awscli", "curl"}
+    for variant in variants:
+        packages.update(variant.service_packages)
+        if variant.has_fencing:
+            packages |= {"fence-agents", "python3-boto3", "python3-requests"}
+        if variant.has_quorum_device:
+            packages |= {"corosync-qdevice", "corosync-qnetd"}
+    return [package for package in sorted(packages) if not FILE_BY_PACKAGE[package].exists()]
 
 
 @contextlib.contextmanager

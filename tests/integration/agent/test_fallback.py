@@ -159,6 +159,7 @@ def read_saved_moves(standby: Standby) -> dict[str, int]:
     return dict(json.loads(standby.state_file.read_text()).get("moves", {}))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("service", ["lambda", "dynamodb"])
 def test_node_moves_the_ip_during_an_outage_and_the_arbiter_adopts_the_move(
     standby: Standby, service: str
@@ -204,6 +205,7 @@ def test_node_that_reboots_during_an_outage_moves_the_ip_and_remembers_the_move(
     wait_until(lambda: standby.read_recorded_move() == moved_at_ms, "it is recorded", WAIT_SECONDS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", ["copied", "truncated"])
 def test_node_without_its_own_saved_state_does_not_act(standby: Standby, damage: str) -> None:
     standby.start()
@@ -220,6 +222,7 @@ def test_node_without_its_own_saved_state_does_not_act(standby: Standby, damage:
         assert cluster.world.holder() == "n1"
 
 
+@pytest.mark.slow
 def test_unwritable_state_directory_is_a_problem_but_does_not_prevent_a_move(
     standby: Standby,
 ) -> None:
@@ -233,6 +236,7 @@ def test_unwritable_state_directory_is_a_problem_but_does_not_prevent_a_move(
         standby.wait_for_ip()
 
 
+@pytest.mark.slow
 def test_missing_permission_is_shown_until_it_is_granted(standby: Standby) -> None:
     standby.cluster.world.revoke_fallback()
     standby.node.spawn()
@@ -244,6 +248,7 @@ def test_missing_permission_is_shown_until_it_is_granted(standby: Standby) -> No
     standby.wait_for_status(lambda status: not status["problems"])
 
 
+@pytest.mark.slow
 def test_deleted_policy_is_noticed_without_a_dry_run_and_reaches_the_status(
     standby: Standby,
 ) -> None:
@@ -267,6 +272,7 @@ def test_deleted_policy_is_noticed_without_a_dry_run_and_reaches_the_status(
     wait_until(lambda: read_fallback_state() == "ready", "the fallback is ready", WAIT_SECONDS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("standby", ["dual-stack", "private"], indirect=True)
 def test_check_and_doctor_pass_with_a_route_to_ec2(standby: Standby) -> None:
     standby.start()
@@ -274,6 +280,7 @@ def test_check_and_doctor_pass_with_a_route_to_ec2(standby: Standby) -> None:
     assert standby.cluster.world.holder() == "n1"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("standby", ["private-without-ec2"], indirect=True)
 def test_check_and_doctor_fail_without_a_vpc_endpoint_for_ec2(standby: Standby) -> None:
     standby.node.spawn()
@@ -282,6 +289,7 @@ def test_check_and_doctor_fail_without_a_vpc_endpoint_for_ec2(standby: Standby) 
     assert (level, "to itself: timeout" in message) == ("failure", True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("standby", ["ipv4-only-ec2"], indirect=True)
 def test_check_fails_once_the_node_loses_the_public_ip_that_it_needs_for_ec2(
     standby: Standby,

@@ -10,6 +10,8 @@ import pytest
 
 from tests.support.agent.fake_node import ME, FakeNode
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("signal_number", [signal.SIGTERM, signal.SIGINT, signal.SIGKILL])
 def test_restart_neither_releases_the_ip_nor_changes_the_cluster(

@@ -7,6 +7,7 @@ import os
 import signal
 import subprocess
 
+import pytest
 from eip_contract.report import SCHEMA_VERSION
 
 from tests.support.agent.fake_node import ME, PUBLIC_IP, FakeNode, wait_until
@@ -42,6 +43,7 @@ def test_healthy_node_shows_its_service_and_the_ip_as_text_and_json(node: FakeNo
     assert (resource["service_state"], resource["active_node"]) == ("running", "n1")
 
 
+@pytest.mark.slow
 def test_agent_that_never_ran_or_was_killed_is_not_running(node: FakeNode) -> None:
     assert node.run_command("status").returncode == os.EX_UNAVAILABLE
     start_with_fast_heartbeats(node)
@@ -53,6 +55,7 @@ def test_agent_that_never_ran_or_was_killed_is_not_running(node: FakeNode) -> No
     assert json.loads(as_json.stdout) == {"error": text.stdout.strip()}
 
 
+@pytest.mark.slow
 def test_frozen_agent_is_not_shown_as_healthy(node: FakeNode) -> None:
     start_with_fast_heartbeats(node)
     wait_for_status(node, "is assigned to n2", 0)
@@ -62,6 +65,7 @@ def test_frozen_agent_is_not_shown_as_healthy(node: FakeNode) -> None:
     wait_for_status(node, "The agent is not running", os.EX_UNAVAILABLE)
 
 
+@pytest.mark.slow
 def test_untagged_instance_is_a_problem(node: FakeNode) -> None:
     node.region.untagged = True
     start_with_fast_heartbeats(node)
@@ -69,6 +73,7 @@ def test_untagged_instance_is_a_problem(node: FakeNode) -> None:
     assert "Problem: the arbiter has not confirmed a report from this instance" in output
 
 
+@pytest.mark.slow
 def test_reports_that_the_arbiter_stops_processing_are_a_problem(node: FakeNode) -> None:
     start_with_fast_heartbeats(node)
     wait_for_status(node, "is assigned to n2", 0)
@@ -76,6 +81,7 @@ def test_reports_that_the_arbiter_stops_processing_are_a_problem(node: FakeNode)
     wait_for_status(node, "Problem: the arbiter has confirmed no report for", 1)
 
 
+@pytest.mark.slow
 def test_state_with_another_schema_version_is_an_error_in_log_and_status(node: FakeNode) -> None:
     node.region.schema_version = SCHEMA_VERSION + 1
     start_with_fast_heartbeats(node)

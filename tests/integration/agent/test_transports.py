@@ -38,6 +38,7 @@ def test_reports_use_only_eventbridge_if_the_url_is_disabled(node: FakeNode) -> 
     assert node.region.function_url_reports == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("service", "task"), [("events", "eventbridge"), ("url", "function_url")])
 def test_heartbeats_reveal_a_broken_transport_and_its_recovery(
     node: FakeNode, service: str, task: str
@@ -68,6 +69,7 @@ def test_release_arrives_after_an_outage_of_aws_without_any_change_to_the_cluste
     assert node.machine.read_new_changes() == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "faults",
     [

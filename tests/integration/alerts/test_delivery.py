@@ -123,6 +123,7 @@ def test_failed_events_are_retried_by_the_next_run_in_order_without_repeating_th
         assert (web.receive_subjects(), web.receive_event_types()) == ([], expected)
 
 
+@pytest.mark.slow
 def test_crash_at_any_call_loses_no_alert_and_does_not_block_the_next_scheduled_run(
     web: AlertedCluster,
 ) -> None:
@@ -142,6 +143,7 @@ def test_crash_at_any_call_loses_no_alert_and_does_not_block_the_next_scheduled_
         end_outage(web)
 
 
+@pytest.mark.slow
 def test_second_run_that_starts_at_any_call_of_the_first_does_not_repeat_the_alert(
     web: AlertedCluster,
 ) -> None:
@@ -159,6 +161,7 @@ def test_second_run_that_starts_at_any_call_of_the_first_does_not_repeat_the_ale
         end_outage(web)
 
 
+@pytest.mark.slow
 def test_full_queues_drop_their_oldest_alerts(aws: AwsEmulator, web: AlertedCluster) -> None:
     for operation in ("PutEvents", "Publish"):
         aws.faults.set("error", principal="local", operation=operation, status=400)

@@ -67,6 +67,7 @@ def test_fallback_move_is_emailed_with_its_node_and_time(web: AlertedCluster) ->
     assert f"n2 moved the IP itself at {format_time(moved_at_ms)}" in email.text
 
 
+@pytest.mark.slow
 def test_drift_repair_is_emailed_with_its_reason(web: AlertedCluster) -> None:
     web.cluster.world.associate("n2")
     web.local.deliver(web.cluster.runs("n1", public_ips=()), 10)
@@ -79,6 +80,7 @@ def test_drift_repair_is_emailed_with_its_reason(web: AlertedCluster) -> None:
     assert f"Reason: {entry['facts']['reason']}." in email.text
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("seconds_between_runs", [20, 60])
 def test_false_drift_is_not_emailed(web: AlertedCluster, seconds_between_runs: int) -> None:
     cluster = web.cluster
@@ -108,6 +110,7 @@ def test_first_grant_is_not_emailed(local: LocalArbiter, cluster: Cluster) -> No
     assert (web.receive_event_types(), web.receive_subjects()) == ([ADDRESS_MOVED], [])
 
 
+@pytest.mark.slow
 def test_only_the_deployed_reconciler_publishes_to_sns(aws: AwsEmulator, cluster: Cluster) -> None:
     cluster.settle_on_n1()
     mailbox, since = Mailbox(aws), aws.journal.now()

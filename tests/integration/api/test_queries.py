@@ -19,6 +19,7 @@ def test_timestamp_is_formatted_in_utc_with_milliseconds() -> None:
 
 
 class TestHistory:
+    @pytest.mark.slow
     def test_entries_are_newest_first_with_rule_and_message(self, cluster: Cluster) -> None:
         cluster.settle_on_n1()
         cluster.local.switch_over(cluster)

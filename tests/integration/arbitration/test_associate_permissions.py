@@ -11,7 +11,6 @@ from collections.abc import Iterator
 from typing import Any, cast
 
 import pytest
-from botocore.exceptions import ClientError
 from eip_arbiter.aws import ec2 as ec2_address
 from eip_arbiter.aws.ec2 import ElasticIpProvider
 from eip_arbiter.ports import UNAUTHORIZED, Ec2Error
@@ -19,6 +18,7 @@ from eip_contract.address import ElasticIp
 from eip_contract.tags import TAG_CLUSTER, TAG_STACK
 
 from tests.support.cluster_driver import Cluster
+from tests.support.fake_ec2 import FakeEc2Client
 from tools.lab.emulator.assumptions import INSTANT, Latencies
 from tools.lab.emulator.cloud import AwsEmulator
 
@@ -49,6 +49,7 @@ def predict_and_move(cluster: Cluster) -> tuple[bool, bool]:
     return UNAUTHORIZED not in message, cluster.world.holder() == "n2"
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("checks_both", [False, True], ids=["checks named resource", "checks both"])
 @pytest.mark.parametrize("untagged", [(), ("interface",), ("instance",), ("instance", "interface")])
 def test_doctor_predicts_that_one_tag_suffices_unless_ec2_checks_both_resources(
@@ -88,6 +89,7 @@ def test_address_of_another_stack_is_not_moved_by_instance_id_or_interface_id(
     assert not predict_and_move(cluster)[1]
 
 
+@pytest.mark.slow
 def test_doctor_waits_as_long_for_a_dry_run_as_for_a_move(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     cluster.aws.latencies, cluster.aws.assumptions.dry_runs_are_slow = Latencies((2.5,)), True
@@ -95,25 +97,7 @@ def test_doctor_waits_as_long_for_a_dry_run_as_for_a_move(cluster: Cluster) -> N
     assert [check for check in checks if check["check"] == "ec2" and not check["ok"]] == []
 
 
-class FakeEc2:
-    """An EC2 client that fails with the error code configured for the call's ID parameter."""
-
-    def __init__(self, **codes: str) -> None:
-        self.codes, self.asked = codes, list[str]()
-
-    def associate_address(self, **params: str) -> dict[str, str]:
-        (id_parameter,) = {"InstanceId", "NetworkInterfaceId"} & set(params)
-        self.asked.append(params[id_parameter])
-        if id_parameter not in self.codes:
-            return {"AssociationId": "eipassoc-1"}
-        response: Any = {
-            "Error": {"Code": self.codes[id_parameter]},
-            "ResponseMetadata": {"HTTPStatusCode": 400},
-        }
-        raise ClientError(response, "AssociateAddress")
-
-
-def attempt_associations(ec2: FakeEc2, times: int) -> list[str]:
+def attempt_associations(ec2: FakeEc2Client, times: int) -> list[str]:
     """Call `associate` repeatedly and return the result of each attempt.
 
     A result is the association ID, the error code of a denial, or "again" for any other error.
@@ -130,13 +114,13 @@ def attempt_associations(ec2: FakeEc2, times: int) -> list[str]:
 
 
 def test_denied_id_parameter_is_not_tried_first_again() -> None:
-    ec2 = FakeEc2(InstanceId=UNAUTHORIZED)
+    ec2 = FakeEc2Client(InstanceId=UNAUTHORIZED)
     assert attempt_associations(ec2, 2) == ["eipassoc-1"] * 2
-    assert ec2.asked == ["i-1", "eni-1", "eni-1"]
+    assert ec2.targets == ["i-1", "eni-1", "eni-1"]
 
 
 def test_missing_tag_does_not_hide_the_error_of_the_other_attempt() -> None:
-    ec2 = FakeEc2(InstanceId="Gateway.NotAttached", NetworkInterfaceId=UNAUTHORIZED)
+    ec2 = FakeEc2Client(InstanceId="Gateway.NotAttached", NetworkInterfaceId=UNAUTHORIZED)
     assert attempt_associations(ec2, 2) == ["Gateway.NotAttached"] * 2
     dry_run_error = ElasticIpProvider(cast("Any", ec2)).dry_run(
         ElasticIp("eipalloc-1", 0), "eni-1", "10.0.0.1", "i-1"
@@ -148,7 +132,10 @@ def test_slow_denial_defers_the_other_id_parameter_to_the_next_attempt(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(ec2_address, "EC2_RETRY_WINDOW_SECONDS", -1)
-    assert attempt_associations(FakeEc2(InstanceId=UNAUTHORIZED), 2) == ["again", "eipassoc-1"]
-    neither = FakeEc2(InstanceId=UNAUTHORIZED, NetworkInterfaceId=UNAUTHORIZED)
+    assert attempt_associations(FakeEc2Client(InstanceId=UNAUTHORIZED), 2) == [
+        "again",
+        "eipassoc-1",
+    ]
+    neither = FakeEc2Client(InstanceId=UNAUTHORIZED, NetworkInterfaceId=UNAUTHORIZED)
     assert attempt_associations(neither, 3) == ["again", UNAUTHORIZED, UNAUTHORIZED]
-    assert neither.asked == ["i-1", "eni-1", "i-1"]
+    assert neither.targets == ["i-1", "eni-1", "i-1"]

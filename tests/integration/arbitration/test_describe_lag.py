@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+import pytest
 from eip_contract.address import Phase
 
 from tests.support.cluster_driver import Cluster
@@ -36,6 +37,7 @@ class TestStaleDescriptions:
         assert (cluster.address.decision.phase, cluster.world.holder()) == (Phase.MOVING, "n2")
         return since
 
+    @pytest.mark.slow
     def test_grant_that_supersedes_a_move_calls_ec2_despite_a_stale_description(
         self,
         aws: AwsEmulator,

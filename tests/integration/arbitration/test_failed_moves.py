@@ -7,6 +7,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
+import pytest
 from eip_arbiter.arbitration.arbiter import MIN_CALL_MS
 from eip_arbiter.ports import Store
 from eip_contract.address import Phase
@@ -52,6 +53,7 @@ def test_move_fails_promptly_if_the_retry_delay_of_ec2_exceeds_the_remaining_tim
     assert "Move failed; will retry" in str(local.telemetry)
 
 
+@pytest.mark.slow
 def test_move_waits_for_a_response_that_takes_four_seconds(
     aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
@@ -63,6 +65,7 @@ def test_move_waits_for_a_response_that_takes_four_seconds(
     assert moved_once_to(cluster, "n2", since)
 
 
+@pytest.mark.slow
 def test_function_logs_the_failed_move_before_its_timeout_if_ec2_does_not_respond(
     aws: AwsEmulator, cluster: Cluster
 ) -> None:

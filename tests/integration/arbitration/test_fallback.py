@@ -16,7 +16,9 @@ from eip_contract.report import NodeReport
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import LocalReconciler, SingleClusterEc2
-from tests.support.stack_fixtures import NewCluster
+from tests.support.stack_fixtures import NewCluster, needs_dynamodb
+
+pytestmark = pytest.mark.usefixtures("each_store")
 
 VIP = "10.99.0.10"
 both_kinds = pytest.mark.parametrize("web", ["elastic-ip", "route"], indirect=True)
@@ -120,6 +122,7 @@ def web(request: pytest.FixtureRequest, new_cluster: NewCluster, local: LocalArb
 # Adoption.
 
 
+@pytest.mark.slow_after_first
 @both_kinds
 def test_move_is_adopted_once_and_announced_with_its_node_and_time(web: Web) -> None:
     web.use_fallback("n2")
@@ -153,6 +156,7 @@ def test_move_is_adopted_although_a_newer_report_arrives_during_the_lookup(web: 
     web.assert_adopted_on_n2()
 
 
+@pytest.mark.slow_after_first
 @both_kinds
 def test_ip_returns_to_the_old_holder_if_the_mover_has_stopped_the_service(web: Web) -> None:
     web.use_fallback("n2")
@@ -168,6 +172,7 @@ def test_ip_returns_to_the_old_holder_if_the_mover_has_stopped_the_service(web: 
     )
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("first", ["n1", "n2"])
 def test_later_of_two_moves_is_adopted_and_the_earlier_is_recorded(web: Web, first: str) -> None:
     web.use_fallback("n2")
@@ -180,6 +185,7 @@ def test_later_of_two_moves_is_adopted_and_the_earlier_is_recorded(web: Web, fir
     assert kinds == {"n1": "grant", "n2": "update"}
 
 
+@needs_dynamodb
 def test_unfinished_move_is_adopted_only_after_its_deadline(web: Web) -> None:
     web.deliver(web.report("n1", "stopped", for_ms=0))
     claim = web.report("n2", "started")
@@ -224,6 +230,7 @@ def test_removed_node_is_dropped_from_the_recorded_moves(web: Web) -> None:
 # Forged moves.
 
 
+@pytest.mark.slow_after_first
 @both_kinds
 @pytest.mark.parametrize("age_ms", [0, 60_000, -60_000, -(2**52)])
 def test_forged_move_is_recorded_but_does_not_take_the_ip(web: Web, age_ms: int) -> None:
@@ -263,6 +270,7 @@ def test_holder_that_invents_moves_causes_only_one_email(web: Web) -> None:
 # The order of events when the arbiter returns.
 
 
+@pytest.mark.slow_after_first
 @both_kinds
 @pytest.mark.parametrize("order", list(permutations(("n1", "n2", "reconciler"))), ids="-".join)
 @pytest.mark.parametrize("old_holder", ["partitioned", "stopped"])
@@ -285,6 +293,7 @@ def test_return_causes_no_move_and_no_alert(web: Web, order: list[str], old_hold
     web.assert_adopted_on_n2()
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("outage_seconds", [13, 30, 100, 3_600])
 @pytest.mark.parametrize("is_stopped_in_ec2", [False, True])
 def test_reconciler_that_runs_first_sends_no_alert_about_a_dead_holder(
@@ -297,6 +306,7 @@ def test_reconciler_that_runs_first_sends_no_alert_about_a_dead_holder(
     web.assert_adopted_on_n2()
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("order", list(permutations(("n1", "n2", "reconciler"))), ids="-".join)
 def test_return_without_a_move_causes_no_alert(web: Web, order: list[str]) -> None:
     web.local.wait(100)
@@ -355,6 +365,7 @@ def test_backlog_from_before_the_move_does_not_repeat_it(web: Web) -> None:
     web.assert_adopted_on_n2()
 
 
+@pytest.mark.slow_after_first
 @both_kinds
 def test_ip_is_moved_back_if_the_mover_never_reports(web: Web) -> None:
     web.use_fallback("n2")

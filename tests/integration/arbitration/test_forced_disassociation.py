@@ -15,8 +15,10 @@ from eip_arbiter.ports import Ec2Error
 from eip_contract.address import ElasticIp, FailureKind, Phase
 
 from tests.support.cluster_driver import Cluster
+from tests.support.fake_notifier import RecordingNotifier
 from tests.support.local_arbiter import LocalArbiter, SimulatedCrash
-from tests.support.local_reconciler import RecordingNotifier
+
+pytestmark = pytest.mark.usefixtures("each_store")
 
 STUCK_SECONDS = STUCK_MOVE_MS / 1000
 
@@ -138,6 +140,7 @@ def test_move_completes_if_the_response_of_the_disassociation_is_lost(
     assert (cluster.world.holder(), cluster.address.decision.phase) == ("n2", Phase.SETTLED)
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize(
     "failure", [FailureKind.THROTTLED, FailureKind.DENIED, FailureKind.NOT_SENT]
 )
@@ -170,6 +173,7 @@ def test_ip_is_not_disassociated_if_a_failed_call_has_moved_it(
     assert (outage.calls, cluster.address.decision.phase) == (["move"], Phase.SETTLED)
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("evidence", ["own report", "membership"])
 def test_ip_is_not_disassociated_from_a_node_that_still_serves(
     cluster: Cluster, local: LocalArbiter, outage: Outage, evidence: str

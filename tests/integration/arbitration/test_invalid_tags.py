@@ -84,6 +84,7 @@ def doctor_problems(local: LocalArbiter, cluster: Cluster) -> str:
 
 
 class TestAddressTags:
+    @pytest.mark.slow_after_first
     @pytest.mark.parametrize("value", ["one", "1.0", "-1"])
     def test_invalid_index_tag_is_reported_and_leaves_the_address_unchanged(
         self, ec2: Any, local_reconciler: LocalReconciler, cluster: Cluster, value: str
@@ -172,6 +173,7 @@ class TestNodeTags:
         local_reconciler.run_once(1)
         assert node(cluster, "n2").tag_errors == ""
 
+    @pytest.mark.slow
     def test_claimant_without_the_private_ip_is_looked_up_again(
         self, ec2: Any, local: LocalArbiter, cluster: Cluster
     ) -> None:

@@ -17,6 +17,8 @@ from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import LocalReconciler
 
+pytestmark = pytest.mark.usefixtures("each_store")
+
 
 @pytest.fixture
 def cluster(new_cluster: Callable[..., Cluster], local: LocalArbiter) -> Cluster:
@@ -39,6 +41,7 @@ def terminate(cluster: Cluster, local: LocalArbiter, node: str) -> None:
     local.arbiter.on_instance_state(cluster.instance(node), "terminated", local.now_ms)
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("n1", ["is silent", "stops", "is terminated"])
 def test_unverified_instance_is_refused_and_the_standby_node_gets_the_address(
     cluster: Cluster, local: LocalArbiter, n1: str
@@ -238,6 +241,7 @@ def admit_and_remove_n3(cluster: Cluster, local: LocalArbiter) -> str:
     return n3
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("members", ["silent", "terminated"])
 def test_removed_node_that_remembers_its_peers_does_not_get_the_address(
     cluster: Cluster, local: LocalArbiter, members: str

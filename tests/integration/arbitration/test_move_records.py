@@ -7,6 +7,9 @@ from eip_arbiter.arbitration.notifications import ADDRESS_MOVED
 from eip_contract.address import Phase
 
 from tests.integration.arbitration.test_fallback import Web, both_kinds, web
+from tests.support.stack_fixtures import needs_dynamodb
+
+pytestmark = pytest.mark.usefixtures("each_store")
 
 __all__ = ["web"]
 
@@ -36,6 +39,7 @@ def report_until_settled(web: Web, active: str, first: str) -> None:
     assert web.cluster.address.decision.phase is Phase.SETTLED
 
 
+@pytest.mark.slow_after_first
 @both_kinds
 @pytest.mark.parametrize("first", ["n1", "n2"])
 @pytest.mark.parametrize("outage_seconds", [7, 40])
@@ -51,6 +55,8 @@ def test_fallback_move_soon_after_another_move_is_recorded_once(
     assert web.list_sent(ADDRESS_MOVED)[1].detail["fallback_moved_at_ms"] == web.moved_at_ms["n1"]
 
 
+@needs_dynamodb
+@pytest.mark.slow_after_first
 @both_kinds
 @pytest.mark.parametrize("first", ["n1", "n2"])
 @pytest.mark.parametrize("outage_seconds", [7, 40])
@@ -67,6 +73,7 @@ def test_fallback_that_finishes_a_move_causes_no_second_grant_or_event(
     assert web.cluster.world.moves("eip", web.since) == []
 
 
+@pytest.mark.slow_after_first
 @both_kinds
 @pytest.mark.parametrize("seconds", [10, 20], ids=["repeated call", "lookup"])
 def test_move_whose_response_was_lost_has_one_grant_and_one_event(web: Web, seconds: int) -> None:
@@ -83,6 +90,7 @@ def test_move_whose_response_was_lost_has_one_grant_and_one_event(web: Web, seco
     assert list_events(web) == [("resource-stopped", "n1", "n2")]
 
 
+@pytest.mark.slow_after_first
 @both_kinds
 def test_fallback_move_that_first_arrives_in_a_delayed_report_is_recorded_once(web: Web) -> None:
     """EventBridge delivers its backlog after an outage, and such an old claim does not count."""

@@ -12,8 +12,10 @@ from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.moves import ASSOCIATE
 
+pytestmark = pytest.mark.usefixtures("each_store", "_settled")
 
-@pytest.fixture(autouse=True)
+
+@pytest.fixture
 def _settled(cluster: Cluster, local: LocalArbiter) -> None:
     local.settle_on_n1(cluster)
     # The IP's last move must precede the partition, or n1 would get extra time to reconnect.
@@ -58,6 +60,7 @@ def test_mutual_fencing_does_not_move_the_ip(cluster: Cluster) -> None:
     assert cluster.address.decision.term == 1
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("outage_seconds", [2.5, 12, 60])
 @pytest.mark.parametrize("has_responded", [False, True])
 def test_outage_of_the_arbiter_does_not_count_as_silence(
@@ -96,6 +99,7 @@ def test_backlog_of_delayed_reports_does_not_count_as_silence(
     assert cluster.address.decision.term == 1
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("interval_seconds", [1, 2.5, 4])
 @pytest.mark.parametrize("has_responded", [False, True])
 def test_arbiter_that_receives_only_some_reports_still_fails_over(

@@ -87,6 +87,7 @@ def test_concurrent_arbiters_with_the_same_claim_make_one_grant(
     assert_one_grant(cluster, telemetries, since)
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("claimants", [2, 10])
 def test_concurrent_claims_of_different_nodes_result_in_one_grant(
     aws: AwsEmulator, new_cluster: Callable[..., Cluster], local: LocalArbiter, claimants: int
@@ -109,6 +110,7 @@ def test_concurrent_claims_of_different_nodes_result_in_one_grant(
     assert_one_grant(cluster, telemetries, since)
 
 
+@pytest.mark.slow
 def test_unfinished_move_is_retried_by_only_one_arbiter(
     aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
 
@@ -21,6 +23,7 @@ def count_seconds_until_n1_has_ip(
     raise AssertionError("n1 did not get the IP")
 
 
+@pytest.mark.slow
 def test_node_gets_time_to_reconnect_after_a_move_during_the_same_split_brain(
     cluster: Cluster, local: LocalArbiter
 ) -> None:

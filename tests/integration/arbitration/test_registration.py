@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
@@ -18,6 +18,7 @@ from eip_contract.state_item import STATE_SORT_KEY, cluster_partition_key, parse
 
 from tests.support import builders
 from tests.support.cluster_driver import Cluster
+from tests.support.fake_ec2 import FakeEc2Client
 from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.world import CLUSTER_TAG
@@ -262,22 +263,6 @@ def test_registration_is_kept_when_describe_instances_fails(
     fault.clear()
     local.deliver(cluster.stands_by("n2", incarnation=2), after_seconds=5)
     assert cluster.snapshot.nodes[before.instance_id].registered_incarnation == 2
-
-
-class FakeEc2Client:
-    """A fake EC2 client that describes a single instance."""
-
-    def __init__(self, *interfaces: Mapping[str, Any]) -> None:
-        self._interfaces = interfaces
-        self.tags = [{"Key": CLUSTER_TAG, "Value": "web"}]
-
-    def describe_instances(self, **_: Any) -> dict[str, Any]:
-        instance = {
-            "InstanceId": "i-1",
-            "Tags": self.tags,
-            "NetworkInterfaces": list(self._interfaces),
-        }
-        return {"Reservations": [{"Instances": [instance]}]}
 
 
 def test_primary_interface_is_selected_by_default() -> None:

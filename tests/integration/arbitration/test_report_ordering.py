@@ -63,6 +63,7 @@ def simulate_delivery(
     return sorted(deliveries, key=lambda delivery: delivery[:2])
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("seed", [2, 9, 11])
 @pytest.mark.parametrize("scenario", [power_loss, planned_stop])
 def test_address_moves_once_when_reports_are_delayed_by_up_to_20_seconds(

@@ -54,6 +54,7 @@ def test_move_completes_as_soon_as_the_target_runs_the_service_again(
     assert throttled_cluster.world.holder() == "n2"
 
 
+@pytest.mark.slow
 def test_waiting_move_does_not_hide_that_no_node_runs_the_service(
     throttled_cluster: Cluster, local: LocalArbiter
 ) -> None:

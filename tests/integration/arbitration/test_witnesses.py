@@ -14,6 +14,8 @@ from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import LocalReconciler
 from tools.lab.emulator.faults import Fault
 
+pytestmark = pytest.mark.usefixtures("each_store")
+
 InjectFault = Callable[..., Fault]
 
 
@@ -107,6 +109,7 @@ def test_reconciler_does_not_resume_a_move_to_a_node_that_no_longer_reports(
     assert cluster.world.holder() == "n2"
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("is_failback_denied", [False, True])
 def test_denied_switchover_creates_one_failback_request(
     cluster: Cluster,

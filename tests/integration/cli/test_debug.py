@@ -27,6 +27,7 @@ def reset_logger() -> Iterator[None]:
     logger.setLevel(logging.NOTSET)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "template", ["--debug history {}", "history {} --debug", "--debug history {} --debug"]
 )

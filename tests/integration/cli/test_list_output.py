@@ -32,6 +32,7 @@ class Fleet(Region):
 
     def __init__(self, size: int) -> None:
         super().__init__()
+        self.fleet = self
         self.zones = dict.fromkeys(NAMES[:size], (ZONE_A, ZONE_B))
         self.faults = dict[tuple[str, int], dict[str, Any]]()
 
@@ -43,6 +44,10 @@ class Fleet(Region):
         self.fail(names, node=1)
         lost = {"members": ("n2",), "suspects": {"n1": 59_000}}
         self.faults |= {(name, 2): lost for name in names}
+
+    def __getattr__(self, name: str) -> Any:
+        """Leave the other reads of the API to the table."""
+        return getattr(self.store, name)
 
     def list_cluster_ids(self) -> frozenset[str]:
         return frozenset(self.zones)

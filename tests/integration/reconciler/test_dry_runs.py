@@ -87,6 +87,7 @@ def test_lasting_denial_is_tested_less_and_less_often() -> None:
     assert sum(at_ms >= NOW + 3 * DAY_MS for at_ms in times) == 1
 
 
+@pytest.mark.slow
 def test_idle_overlay_cluster_tests_each_ip_node_and_route_table_once(
     aws: AwsEmulator, new_cluster: Callable[..., Cluster], routing: LocalArbiter
 ) -> None:
@@ -112,6 +113,7 @@ def test_idle_overlay_cluster_tests_each_ip_node_and_route_table_once(
     assert count_changing_calls(cluster, since) == expected
 
 
+@pytest.mark.slow
 def test_dry_runs_are_repeated_after_a_day(local_reconciler: LocalReconciler) -> None:
     counts = [run_and_count(local_reconciler, seconds) for seconds in (0, 0, DAY_MS / 1000, 0)]
     assert counts == [2, 0, 2, 0]

@@ -15,8 +15,10 @@ from tests.support.alerted_cluster import AlertedCluster, with_lost_peer
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import LocalReconciler
-from tests.support.stack_fixtures import NewCluster
+from tests.support.stack_fixtures import NewCluster, needs_dynamodb
 from tools.lab.limits import Limit
+
+pytestmark = pytest.mark.usefixtures("each_store")
 
 OUTAGES: dict[str, Callable[[Cluster, float], list[NodeReport]]] = {
     "service-failed": lambda cluster, seconds: [
@@ -39,6 +41,7 @@ def web(local: LocalArbiter, cluster: Cluster) -> AlertedCluster:
     return AlertedCluster.create_healthy(local, cluster)
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("outage", OUTAGES)
 def test_each_outage_is_alerted_once_and_in_time_in_any_phase_of_the_schedule(
@@ -110,6 +113,7 @@ def test_failover_sends_no_alert_if_node_died_long_after_its_last_report(
     assert PROBLEM_OPENED not in web.receive_event_types()
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("is_slow", [False, True])
 def test_crash_of_a_node_sends_each_email_once_and_no_resolution_reads_like_an_outage(
     web: AlertedCluster, is_slow: bool
@@ -141,6 +145,7 @@ def test_crash_of_a_node_sends_each_email_once_and_no_resolution_reads_like_an_o
         assert not email.subject.startswith("Resolved") or "DOWN" not in email.text
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("outage_seconds", [30, 240])
 @pytest.mark.parametrize("first", ["", "n1", "n2"], ids=["reconciler", "active", "standby"])
 def test_return_of_the_arbiter_from_an_outage_sends_no_alert(
@@ -159,6 +164,7 @@ def test_return_of_the_arbiter_from_an_outage_sends_no_alert(
     assert (web.receive_subjects(), web.receive_event_types()) == ([], [])
 
 
+@pytest.mark.slow
 def test_silence_of_an_outage_ends_with_the_outage(web: AlertedCluster) -> None:
     web.run_while_stopped()
     key = f"{web.cluster.id}/down"
@@ -173,6 +179,8 @@ def test_silence_of_an_outage_ends_with_the_outage(web: AlertedCluster) -> None:
     assert web.receive_subjects() == [web.down_subject]
 
 
+@pytest.mark.slow
+@needs_dynamodb
 def test_idle_cluster_causes_no_write_to_its_check_item(web: AlertedCluster) -> None:
     keys = list[str]()
 

@@ -63,6 +63,7 @@ def network(new_cluster: Any) -> Network:
     return Network(new_cluster())
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize(
     ("action", "hosts"), [("assign", [30, 70]), ("unassign", [40]), ("unassign", [40, 60])]
 )
@@ -85,6 +86,7 @@ def test_restarted_agent_keeps_its_private_ip(network: Network) -> None:
     assert node.private_ips[1:3] == ("10.0.1.30", "10.0.1.50")
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize(("name", "ip"), [("n1", "10.0.0.50"), ("n2", "10.0.1.50")])
 def test_removed_private_ip_is_reported_until_it_is_restored(
     network: Network, name: str, ip: str
@@ -105,6 +107,7 @@ def test_active_node_without_its_private_ip_is_not_ok_on_the_primary_ip(network:
     assert network.reconcile()["state"] == "at_risk"
 
 
+@pytest.mark.slow
 def test_tag_applies_to_the_standby_node_but_does_not_move_a_working_association(
     network: Network,
 ) -> None:

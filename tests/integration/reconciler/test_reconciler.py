@@ -90,6 +90,7 @@ class TestReadiness:
         assert local_reconciler.cluster.item() == before
         assert local_reconciler.notifier.records == []
 
+    @pytest.mark.slow
     def test_lasting_problem_is_notified_and_recorded_when_opened_and_resolved(
         self, local_reconciler: LocalReconciler
     ) -> None:

@@ -19,6 +19,8 @@ from tests.support.stack_fixtures import NewCluster
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.mailbox import Email, Mailbox
 
+pytestmark = pytest.mark.slow
+
 BuildReports = Callable[[Cluster], list[NodeReport]]
 
 

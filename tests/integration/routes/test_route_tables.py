@@ -60,6 +60,7 @@ def tag(ec2: Any, table: str, key: str, value: str) -> None:
     ec2.create_tags(Resources=[table], Tags=[{"Key": key, "Value": value}])
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("destination", ["0.0.0.0/0", "::/0", "10.99.0.0/24", "fd00::/64"])
 def test_route_to_more_than_one_address_has_a_tag_error(
     ec2: Any, cluster: Cluster, routes: RouteProvider, destination: str

@@ -18,8 +18,8 @@ from eip_contract.report import NodeReport
 from eip_contract.state import ClusterState
 from eip_contract.state_item import STATE_SORT_KEY, cluster_partition_key, parse_state_item
 
-from tests.simulation.model.memory_store import MemoryStore
 from tests.support import builders
+from tests.support.memory_store import MemoryStore
 from tools.lab.emulator.cloud import AwsEmulator
 
 NOW = builders.NOW

@@ -49,7 +49,10 @@ class ObservedEc2Client(Ec2Client):
 
 
 class FakeEc2Endpoint:
-    """Replaces `ServiceClient`. Clones have the same permissions as members, as with one role."""
+    """Replaces the agent's `ServiceClient`, so that the shipped EC2 client runs in virtual time.
+
+    Clones have the same permissions as members, as with one role.
+    """
 
     def __init__(self, node: Node, *_arguments: object, read_seconds: float) -> None:
         self._node, self._region, self._loop = node, node.region, node.loop

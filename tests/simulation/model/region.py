@@ -27,17 +27,17 @@ from tests.simulation.model.clock import EPOCH_SECONDS, Loop
 from tests.simulation.model.ec2 import ModelEc2
 from tests.simulation.model.error_rates import ErrorRates
 from tests.simulation.model.lambda_runtime import Invocation, Killed, ServiceError, get_invocation
-from tests.simulation.model.memory_store import to_status
 from tests.simulation.model.ports import (
     DynamoDbPort,
     Ec2Port,
-    FakeMailer,
-    FakeNotifier,
+    ObservedNotifier,
     ObservedStore,
 )
 from tests.simulation.model.route_client import create_mover_provider, create_reconciler_provider
 from tests.simulation.model.routes import RouteTables
+from tests.support.fake_notifier import RecordingMailer
 from tests.support.lambda_context import FakeLambdaContext
+from tests.support.memory_store import to_status
 
 if TYPE_CHECKING:
     from tests.simulation.safety import SafetyObserver
@@ -61,7 +61,7 @@ _ENVIRONMENT = {
 Handler = Callable[[Any, FakeLambdaContext], Any]
 
 
-class FakeTelemetry:
+class TimelineTelemetry:
     """Passes the arbiter's log to the timeline."""
 
     def __init__(self, log: Callable[[str], None]) -> None:
@@ -117,10 +117,10 @@ class Region:
             store=table,
             providers={ElasticIp.kind: ec2, **self.mover_providers},
             inventory=ec2,
-            telemetry=FakeTelemetry(log),
+            telemetry=TimelineTelemetry(log),
             policy=read_settings(_ENVIRONMENT).policy,
             clock=self._read_clock_ms,
-            notifier=FakeNotifier(self),
+            notifier=ObservedNotifier(self),
         )
         self._arbitration = ArbitrationHandler(arbiter, encode_state_response)
 
@@ -128,7 +128,7 @@ class Region:
             ec2.wait(ec2.invocation(), seconds)
 
         self._dependencies = Dependencies(arbiter, table, ec2, sleep=sleep)
-        self._reconciler = Reconciler(arbiter, ec2, table, lambda _: None, sleep, FakeMailer())
+        self._reconciler = Reconciler(arbiter, ec2, table, lambda _: None, sleep, RecordingMailer())
         loop.at(RECONCILER_INTERVAL_SECONDS * rng.random(), self._repeat_reconciler)
 
     def put_report(self, report: NodeReport, delay_seconds: float = 0.0) -> None:

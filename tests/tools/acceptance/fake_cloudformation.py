@@ -129,7 +129,7 @@ def _describe(operation: str, request: Json, record: StackRecord) -> Json:
 
 @dataclass(frozen=True, kw_only=True)
 class FakeSam(Sam):
-    """Deploys a template without building it. tests/e2e/deploy uses the real SAM CLI."""
+    """Deploys a template without building it. tests/deploy uses the real SAM CLI."""
 
     cloudformation: FakeCloudFormation
     template: Path = ROOT / "template.yaml"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import threading
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -18,7 +18,6 @@ from eip_agent.cluster import (
     BeginMove,
     Change,
     Cluster,
-    ClusterError,
     EndMove,
     Event,
     Move,
@@ -39,6 +38,7 @@ from eip_contract.state import Node as StoredNode
 
 from tests import ROOT
 from tests.support.builders import last_report
+from tools.lab.simulated.launcher import FakeClusterManager
 
 N1, N2, N3 = "i-00000001", "i-00000002", "i-00000003"
 IP = "192.0.2.1"
@@ -53,22 +53,16 @@ _TICK_SECONDS = 2**-20
 """On a real clock, an event is always later than the last poll."""
 
 
-class Node:
+class Node(FakeClusterManager):
     """The agent on n1, and the fakes of everything around it.
 
     A test changes the fakes' state, lets time pass with `run`, and checks what the agent has done.
     Each report must be valid, no task may have an unexpected error, and no schedule may spin.
+    The agent's changes appear in `cluster`, but move no resource.
 
     Attributes:
         now: The virtual time in seconds.
-        cluster: What a poll returns. The agent's changes appear there, but move no resource.
         arbiter_state: The fake arbiter's state. It stores reports, but makes no decisions.
-        event: The event that the cluster manager announces next.
-        is_dc_idle: The DC's response.
-        prediction: The scheduler's response.
-        takeovers: The response about a failure by resource, if it differs from `prediction`.
-        takeover_checks: The results of the checks of quorum and fencing.
-        unreachable: The members whose links are down.
         ips: The public IPs in instance metadata.
         location: The interfaces on which EC2 shows the IP.
         stopped_instances: The instances that EC2 does not show as running.
@@ -91,7 +85,7 @@ class Node:
         self.settings = Settings(
             **{"cluster_id": "web", "node_name": "n1", "function_url": "https://a", **settings}
         )
-        self.cluster = Cluster(
+        cluster = Cluster(
             "n1",
             NodeState.ONLINE,
             name="web",
@@ -104,6 +98,7 @@ class Node:
             services=dict.fromkeys(self.settings.resources, Service(("eip", "app"), "eip")),
             is_fragile=False,
         )
+        super().__init__(cluster)
         elastic_ip, holder = ElasticIp("eipalloc-1", 0), N1 if active == "n1" else N2
         address = Address("eip", elastic_ip, IP, Decision(holder, term=1))
         nodes = {
@@ -118,12 +113,9 @@ class Node:
         self.location = frozenset({INTERFACES[holder]})
         self.stopped_instances: set[str] = set()
         self.disk = SavedState()
-        self.is_dc_idle = self.prediction = True
-        self.takeovers: dict[str, bool | None] = {}
         passed = dict.fromkeys(("n2", "n3"), CheckCode.PASSED)
         self.takeover_checks = TakeoverChecks(passed, passed)
         self.is_arbiter_down = self.is_churning = False
-        self.unreachable: frozenset[str] = frozenset()
         self.ips: tuple[str, ...] = (IP,) if active == "n1" else ()
         self.errors: dict[Task | str, Exception] = {}
         self.delays: dict[Task | str, float] = {}
@@ -132,7 +124,6 @@ class Node:
         self.changes: list[Change] = []
         self.calls: dict[Task | str, list[float]] = defaultdict(list)
         self._running: set[object] = set()
-        self.event: Event | None = None
         self.place(**{active: "started"})
         self.restart()
 
@@ -271,7 +262,7 @@ class Node:
         report = self.arbiter_state.nodes[instance_id].report or _FIRST_REPORT
         self.set_node(instance_id, report=replace(report, **fields))
 
-    def _call(self, task: Task | str) -> None:
+    def prepare_call(self, task: Task | str, /) -> None:
         self.calls[task].append(self.now)
         if task in self.delays:
             self.run(self.delays[task])
@@ -286,15 +277,15 @@ class Node:
     def time(self) -> float:
         return 1_800_000_000 + self.now
 
-    # The fake cluster manager.
+    # Additions to the fake cluster manager.
 
-    def read_cluster(self, _previous: Cluster, _resources: Sequence[str], /) -> Cluster:
-        self._call(Task.CLUSTER)
-        return replace(self.cluster, revision=str(self.now)) if self.is_churning else self.cluster
+    def read_cluster(self, previous: Cluster, resources: Sequence[str], /) -> Cluster:
+        cluster = super().read_cluster(previous, resources)
+        return replace(cluster, revision=str(self.now)) if self.is_churning else cluster
 
-    def is_idle(self, dc: str) -> bool:
+    def is_idle(self, dc: str, /) -> bool:
         assert dc not in self.unreachable, "the query would hang"
-        return self.is_dc_idle
+        return super().is_idle(dc)
 
     def apply(self, change: Change) -> None:
         self.changes.append(change)
@@ -310,36 +301,14 @@ class Node:
         elif isinstance(change, PublishInstanceId):
             self.set_cluster(instance_ids=self.cluster.instance_ids | {change.instance_id})
 
-    def could_run(self, resource: str, _node: str, /) -> bool:
-        self._call(Task.SCHEDULER)
-        if error := self.cluster.services[resource].error:
-            raise ClusterError(error)
-        return self.prediction
-
-    def would_take_over(self, resource: str, node: str, /) -> bool | None:
-        could_run = self.could_run(resource, node)
-        return self.takeovers.get(resource, could_run)
-
-    def wait_for_event(self, _timeout_seconds: float, /) -> Event | None:
-        event, self.event = self.event, None
-        return event
-
-    def check_takeover(self) -> TakeoverChecks:
-        self._call(Task.TAKEOVER)
-        return self.takeover_checks
-
-    def find_unreachable(self, members: Mapping[str, int]) -> frozenset[str]:
-        self._call(Task.LINKS)
-        return self.unreachable.intersection(members)
-
     # The fake arbiter.
 
     def put_event(self, report: NodeReport) -> None:
-        self._call(Task.EVENTBRIDGE)
+        self.prepare_call(Task.EVENTBRIDGE)
         self._store(report)
 
     def call_function(self, report: NodeReport) -> ClusterState | None:
-        self._call(Task.FUNCTION_URL)
+        self.prepare_call(Task.FUNCTION_URL)
         if self.is_arbiter_down:
             raise AwsError("http", "status 502")
         return self.arbiter_state if self._store(report) else None
@@ -351,7 +320,7 @@ class Node:
         return True
 
     def read_state(self) -> ClusterState:
-        self._call(Task.DYNAMODB)
+        self.prepare_call(Task.DYNAMODB)
         return self.arbiter_state
 
     def close_ipv4_connections(self) -> None:
@@ -360,7 +329,7 @@ class Node:
     # The fake metadata service and credential cache.
 
     def public_ips(self) -> tuple[str, ...]:
-        self._call(Task.METADATA)
+        self.prepare_call(Task.METADATA)
         return self.ips
 
     def refresh(self) -> None:
@@ -372,17 +341,17 @@ class Node:
         return int(self.time() * 1000)
 
     def locate(self, _address: Address, /) -> frozenset[str]:
-        self._call("locate")
+        self.prepare_call("locate")
         return self.location
 
     def is_running(self, instance_id: str) -> bool:
         return instance_id not in self.stopped_instances
 
     def move(self, _address: Address, node: StoredNode, *, is_dry_run: bool = False) -> None:
-        self._call("dry_run" if is_dry_run else "move")
+        self.prepare_call("dry_run" if is_dry_run else "move")
         if not is_dry_run:
             self.location = frozenset({node.interface_id})
 
     def save(self, state: SavedState) -> None:
-        self._call("save")
+        self.prepare_call("save")
         self.disk = state

@@ -30,6 +30,7 @@ def moving() -> Node:
     return node
 
 
+@pytest.mark.slow
 def test_slow_move_changes_the_cluster_only_at_its_beginning_and_end(moving: Node) -> None:
     moving.run(150).place(n1="started")
     moving.decide(holder=N1)
@@ -152,6 +153,7 @@ def test_request_waits_for_a_slow_scheduler() -> None:
     assert (node.run(10).run(1).changes[:1], get_progress(node)) == ([BEGIN], "moving")
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("simulation_seconds", [0.1, 8])
 def test_move_begins_after_120_seconds_in_a_cluster_that_is_never_idle(
     simulation_seconds: float,

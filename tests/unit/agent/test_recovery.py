@@ -46,6 +46,7 @@ def get_state(node: Node, active: str = "n1") -> str:
     return get_service(node).get_instance(active, "eip").state
 
 
+@pytest.mark.slow_after_first
 @INTERVALS
 @NODES
 @pytest.mark.parametrize("start_seconds", [1, 400])
@@ -61,6 +62,7 @@ def test_resource_is_restarted_until_a_monitor_has_had_time_to_run(
     assert get_state(node.run(SLACK_SECONDS), active) == "running"
 
 
+@pytest.mark.slow_after_first
 @INTERVALS
 @NODES
 def test_crash_loop_is_one_interruption_until_a_monitor_has_passed(

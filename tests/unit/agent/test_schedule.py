@@ -56,6 +56,7 @@ FAULTS: dict[str, tuple[Callable[[Node], object], float]] = {
 }
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("fault", FAULTS)
 def test_lasting_fault_makes_no_task_spin_or_starve(fault: str) -> None:
     cause, interval_seconds = FAULTS[fault]

@@ -44,6 +44,7 @@ def harness() -> LimiterHarness:
     return LimiterHarness()
 
 
+@pytest.mark.slow
 def test_reports_at_normal_agent_rates_are_never_dropped(harness: LimiterHarness) -> None:
     for _ in range(20):
         assert harness.send_reports(30, 4) == 120, "reports during a claim"
@@ -77,6 +78,7 @@ def test_backlog_of_one_minute_is_accepted_in_one_burst(harness: LimiterHarness)
     assert not any(harness.is_dropped(seq) for seq in range(60 * 4))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("share", [1.0, 0.01], ids=["all reports", "one percent"])
 def test_flood_is_dropped_even_if_this_environment_receives_only_a_small_share(
     harness: LimiterHarness, share: float

@@ -129,6 +129,7 @@ JSON = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(field=st.sampled_from(sorted(SCHEMA["properties"])), value=JSON)
 def test_parser_and_schema_agree_on_any_value_of_any_property(field: str, value: Any) -> None:
     detail = load(ACCEPTED[0])["detail"] | {field: value}

@@ -153,6 +153,7 @@ def test_silenced_problem_is_marked_on_both_pages() -> None:
     assert "Silenced until 14:00 UTC." in text(page(clusters, "web"))
 
 
+@pytest.mark.slow
 def test_overview_is_small_for_300_clusters_and_below_lambda_limit_for_any_number() -> None:
     def long_named_cluster(number: int) -> ClusterRecord:
         name = f"{number:05d}".rjust(64, "x")

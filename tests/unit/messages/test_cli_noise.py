@@ -27,11 +27,12 @@ from eip_contract.address import FailureKind
 from eip_contract.records import to_map
 from eip_contract.report import RequestProgress, RequestState
 
-from tests.simulation.model.memory_store import MemoryStore
 from tests.support.builders import NOW, POLICY, node_report
-from tests.support.fake_notifier import NullNotifier
-from tests.support.fake_region import CONTEXT, FakeEc2, MemoryFleetStore
+from tests.support.fake_ec2 import FakeEc2
+from tests.support.fake_notifier import RecordingNotifier
+from tests.support.fake_region import CONTEXT, build_ec2_model
 from tests.support.fake_telemetry import FakeTelemetry
+from tests.support.memory_store import MemoryStore
 from tests.support.noise import VARIANTS, Noise, strip_text
 
 REQUEST_ID = "switchover-0"
@@ -44,7 +45,7 @@ Step = tuple[int, dict[str, Any]] | dict[str, Any]
 """A node's number and how its report differs from an idle one, or another operator's request."""
 
 
-class DryRunFakeEc2(FakeEc2):
+class ThrottledEc2(FakeEc2):
     """A fake EC2 whose dry runs succeed unless it is throttled."""
 
     is_throttled = False
@@ -54,11 +55,12 @@ class DryRunFakeEc2(FakeEc2):
             raise Ec2Error("RequestLimitExceeded", "slow down", FailureKind.THROTTLED)
 
 
-class FakeStack(MemoryFleetStore):
+class FakeStack:
     """The control plane of one cluster. One step happens whenever a request waits."""
 
     def __init__(self, steps: Sequence[Step], noise: Noise | None) -> None:
-        self.now_ms, self.store, self.ec2 = NOW, MemoryStore(), DryRunFakeEc2()
+        self.now_ms, self.store, self.ec2 = NOW, MemoryStore(), ThrottledEc2(build_ec2_model())
+        self.store.save_cluster_ids(frozenset({"web"}))
         self.arbiter = Arbiter(
             self.store,
             self.ec2.providers,
@@ -66,9 +68,11 @@ class FakeStack(MemoryFleetStore):
             FakeTelemetry(),
             POLICY,
             lambda: self.now_ms,
-            NullNotifier(),
+            RecordingNotifier(),
         )
-        self._dependencies = Dependencies(self.arbiter, self, self.ec2, sleep=self._run_next_step)
+        self._dependencies = Dependencies(
+            self.arbiter, self.store, self.ec2, sleep=self._run_next_step
+        )
         self.exchanges: list[Any] = []
         self._steps, self._noise, self._seq = list(steps), noise, itertools.count(1)
 
@@ -94,9 +98,6 @@ class FakeStack(MemoryFleetStore):
             dispatch(self._dependencies, {"cluster": "web", **step}, context)
         else:
             self.report(*step)
-
-    def list_cluster_ids(self) -> frozenset[str]:
-        return frozenset({"web"})
 
 
 def progress(state: str) -> RequestProgress:

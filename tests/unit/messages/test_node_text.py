@@ -20,8 +20,8 @@ from eip_contract.report import parse_report
 from eip_contract.service import ServiceInstance, ServiceReport, ServiceState
 
 from tests.support.builders import N1, N2, POLICY, node_report
+from tests.support.fake_notifier import RecordingNotifier
 from tests.support.fake_region import SCHEMA, Region, request
-from tests.support.local_reconciler import RecordingNotifier
 from tests.support.profiles import is_soak_run
 
 MARKER = "zzfix"
@@ -88,7 +88,7 @@ def render_everything(target: FieldPath, seed: int) -> str:
     rng = random.Random(seed)  # noqa: S311
     region, notifier = Region(), RecordingNotifier()
     region.arbiter = replace(region.arbiter, notifier=notifier)
-    region.ec2.dry_run = Mock(return_value=None)  # type: ignore[method-assign]
+    region.ec2.dry_run_errors.clear()
     failover = {"action": "failover", "cluster": "web", "target": "n2", "wait_seconds": 0}
     if target[0] == "request" or seed % 4 == 0:
         region.call_api({**failover, "request_id": "ops-1"})
@@ -99,7 +99,7 @@ def render_everything(target: FieldPath, seed: int) -> str:
     if region.telemetry.get_labels("rejected") == ["malformed"] * 2:
         return ""
     checker = HealthChecker(POLICY, region.arbiter.clock)
-    health = checker.check_record(next(region.read_clusters(["web"])))
+    health = checker.check_record(next(region.store.read_clusters(["web"])))
     alerts = update_alerts(health, {}, region.now_ms + 600_000)[1]
     views = [
         region.call_api({"action": name, "cluster": "web"})
@@ -108,11 +108,12 @@ def render_everything(target: FieldPath, seed: int) -> str:
     for node in views[0]["nodes"]:
         del node["failing"]  # This list is data for scripts, and no view displays it.
     views += [region.call_api({"action": "list"}), region.call_api({**failover, "dry_run": True})]
-    dashboard = Dashboard(reader=region, checker=checker, telemetry=Mock())
+    dashboard = Dashboard(reader=region.store, checker=checker, telemetry=Mock())
     views += [dashboard.render(event, "widget") for event in ({}, {"cluster": "web"})]
     return str([views, alerts, notifier.records])
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize(
     "target", list(list_string_fields(SCHEMA)), ids=lambda path: ".".join(map(str, path))
 )

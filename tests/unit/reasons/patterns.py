@@ -18,8 +18,8 @@ from eip_contract.address import ElasticIp, Location, Phase
 from eip_contract.report import NodeReport, NodeState, QuorumMode, ResourceReport, ResourceState
 from eip_contract.state import ClusterState, Node
 
-from tests.simulation.model.memory_store import MemoryStore
-from tests.support.fake_notifier import NullNotifier
+from tests.support.fake_notifier import RecordingNotifier
+from tests.support.memory_store import MemoryStore
 
 BEGIN_MS = 1_795_352_400_000
 FAILOVER_LIMIT_MS = 18_000
@@ -167,7 +167,7 @@ class PatternRunner:
             telemetry=region,
             policy=Policy(ec2_call_ms=7_000),
             clock=lambda: self.now,
-            notifier=NullNotifier(),
+            notifier=RecordingNotifier(),
         )
         stopped, started = (
             Pattern("stopped", within_ms=10_000),

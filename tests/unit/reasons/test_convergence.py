@@ -178,6 +178,7 @@ def assert_comes_to_rest(seed: int) -> None:
         assert not late_grants, f"seed {seed} keeps granting an IP: {late_grants}"
 
 
+@pytest.mark.slow
 def test_decisions_come_to_rest_if_reports_do_not_change() -> None:
     for seed in SEEDS:
         assert_comes_to_rest(seed)

@@ -226,6 +226,7 @@ def test_silence_closes_the_alert_does_not_cover_an_outage_and_expires(
     assert checks.run(1, NO_STANDBY) == [AT_RISK]
 
 
+@pytest.mark.slow
 @given(st.lists(st.sampled_from([HEALTHY, NO_STANDBY, STOPPED, SILENT, SPLIT]), max_size=25))
 def test_alerts_of_each_key_alternate_and_all_end(conditions: list[tuple[Node, ...]]) -> None:
     checks, open_keys = Checks(), set[str]()

@@ -62,17 +62,21 @@ def list_debian_packages() -> list[str]:
     return sorted({*PACKAGE_BY_PROGRAM.values(), *BASELINE_PACKAGES})
 
 
+def find_missing_packages() -> list[str]:
+    """Return the Debian packages that a real cluster needs and this machine lacks."""
+    path = os.environ.get("PATH", "") + ":/usr/sbin:/sbin"
+    return sorted(
+        package
+        for program, package in PACKAGE_BY_PROGRAM.items()
+        if shutil.which(program, path=path) is None
+    )
+
+
 def find_missing_requirements() -> list[str]:
     """Return the requirements for a real cluster that this machine does not meet."""
     if sys.platform != "linux":
         return ["Linux (Pacemaker, Corosync and namespaces)"]
-    path = os.environ.get("PATH", "") + ":/usr/sbin:/sbin"
-    packages = {
-        package
-        for program, package in PACKAGE_BY_PROGRAM.items()
-        if shutil.which(program, path=path) is None
-    }
-    missing = [f"Debian package {package}" for package in sorted(packages)]
+    missing = [f"Debian package {package}" for package in find_missing_packages()]
     if os.geteuid() != 0:
         return ["root", *missing]
     if "overlay" not in Path("/proc/filesystems").read_text():

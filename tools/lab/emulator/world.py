@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 from eip_arbiter_cli import fallback_policy
 
 from tools.lab.emulator import overlays as routes
+from tools.lab.emulator import seeding
 from tools.lab.emulator.connectivity import NO_LAG, AutoAssignedIps, Layout
 from tools.lab.emulator.journal import Entry, Move, Reroute
 from tools.lab.emulator.overlays import Overlay
@@ -30,7 +31,6 @@ CLUSTER_TAG = "eip-arbiter:cluster"
 RESOURCE_TAG = "eip-arbiter:resource"
 PRIVATE_IP_INDEX_TAG = "eip-arbiter:private-ip-index"
 NODE_ROLE = "eip-arbiter-node"
-_IMAGE_ID = "ami-12c6146b"  # A placeholder. No instance is ever booted.
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -106,16 +106,7 @@ class World:
     ) -> None:
         self._initialize(aws, metadata_dir, cluster_id, layout)
         self._macs, self.role = macs or {}, role
-        vpc_id = self._ec2.create_vpc(CidrBlock="10.0.0.0/16")["Vpc"]["VpcId"]
-        gateway = self._ec2.create_internet_gateway()["InternetGateway"]["InternetGatewayId"]
-        self._ec2.attach_internet_gateway(InternetGatewayId=gateway, VpcId=vpc_id)
-        zones = [f"{aws.region}{letter}" for letter in "abc"]
-        subnets = [
-            self._ec2.create_subnet(
-                VpcId=vpc_id, CidrBlock=f"10.0.{index}.0/24", AvailabilityZone=zone
-            )["Subnet"]["SubnetId"]
-            for index, zone in enumerate(zones)
-        ]
+        vpc_id, subnets = seeding.create_network(aws)
         for subnet in subnets if layout.has_only_public_ipv4 else ():
             self._ec2.modify_subnet_attribute(SubnetId=subnet, MapPublicIpOnLaunch={"Value": True})
         self._subnets = subnets
@@ -238,27 +229,10 @@ class World:
         subnet_id, first = self._subnets[zone], 10 + ip_offset + index
         private_ips = [f"10.0.{zone}.{first + 20 * n}" for n in range(self._private_ip_count)]
         tags = {"Name": name, CLUSTER_TAG: self.cluster_id}
-        instance = self._ec2.run_instances(
-            ImageId=_IMAGE_ID,
-            MinCount=1,
-            MaxCount=1,
-            InstanceType="t3.micro",
-            SubnetId=subnet_id,
-            PrivateIpAddress=private_ips[0],
-            TagSpecifications=[
-                {"ResourceType": kind, "Tags": _format_tags(tags)}
-                for kind in ("instance", "network-interface")
-            ],
-        )["Instances"][0]
-        instance_id, interface = instance["InstanceId"], instance["NetworkInterfaces"][0]
-        # Unlike EC2, moto does not apply TagSpecifications to the interface.
-        self._ec2.create_tags(Resources=[interface["NetworkInterfaceId"]], Tags=_format_tags(tags))
-        self._ec2.modify_instance_attribute(
-            InstanceId=instance_id, SourceDestCheck={"Value": False}
-        )
+        instance = seeding.launch_instance(self._aws, subnet_id, private_ips[0], tags)
         if private_ips[1:]:
             self._ec2.assign_private_ip_addresses(
-                NetworkInterfaceId=interface["NetworkInterfaceId"],
+                NetworkInterfaceId=instance["NetworkInterfaces"][0]["NetworkInterfaceId"],
                 PrivateIpAddresses=private_ips[1:],
             )
         return self._register_node(name, instance, private_ips)
@@ -286,11 +260,7 @@ class World:
     def _allocate_address(self, resource: str, index: int) -> Address:
         tags = {CLUSTER_TAG: self.cluster_id, RESOURCE_TAG: resource}
         tags[PRIVATE_IP_INDEX_TAG] = str(index)
-        address = self._ec2.allocate_address(
-            Domain="vpc",
-            TagSpecifications=[{"ResourceType": "elastic-ip", "Tags": _format_tags(tags)}],
-        )
-        return Address(resource, address["AllocationId"], address["PublicIp"])
+        return Address(resource, *seeding.allocate_address(self._aws, tags))
 
     @property
     def resources(self) -> tuple[str, ...]:
@@ -523,10 +493,6 @@ class World:
                 temp_file = node.metadata_file.with_suffix(".new")
                 temp_file.write_text(json.dumps(metadata, indent=1))
                 temp_file.replace(node.metadata_file)
-
-
-def _format_tags(tags: Mapping[str, str]) -> list[dict[str, str]]:
-    return [{"Key": key, "Value": value} for key, value in tags.items()]
 
 
 class StackWorld(World):

@@ -82,6 +82,7 @@ def test_elastic_ip_moves_to_its_private_ip(
     assert world.get_associated_private_ip(resource) == world.nodes["n2"].private_ips[index]
 
 
+@pytest.mark.slow
 def test_slow_lookup_succeeds(aws: AwsEmulator, ec2: Ec2Client, world: World) -> None:
     fault = aws.faults.set("slow", principal="n2", service="ec2", seconds=3.5, times=1)
     assert ec2.locate(get_address(world, "eip")) == get_interfaces(world, "n1")

@@ -64,6 +64,7 @@ def proxy() -> Iterator[Proxy]:
     server.close()
 
 
+@pytest.mark.slow
 def test_proxy_is_used_for_aws_but_not_for_imds(node: FakeNode, proxy: Proxy) -> None:
     node.write_config(proxy=proxy.url)
     node.region.grants_claims = False

@@ -64,6 +64,7 @@ def command(
     return Doctor(node, capsys)
 
 
+@pytest.mark.slow
 def test_exit_status_and_output_follow_the_worst_finding(node: FakeNode, command: Doctor) -> None:
     node.start()
     healthy = (

@@ -1,0 +1,151 @@
+"""Tests that apply the Terraform module for a cluster on the AWS emulator."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+from eip_arbiter_cli import fallback_policy
+
+from tests import ROOT
+from tests.deploy.releases import export_previous_release
+from tests.deploy.terraform import Terraform
+from tests.support.stack_fixtures import aws, module_aws
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.world import World
+
+__all__ = ["aws", "module_aws"]
+
+pytestmark = [pytest.mark.nightly, pytest.mark.timeout(900)]
+
+MODULE = "examples/terraform/cluster"
+
+
+@pytest.fixture
+def terraform(aws: AwsEmulator, tmp_path: Path) -> Terraform:
+    key, secret = aws.credentials("operator")
+    return Terraform(
+        tmp_path / "terraform",
+        AWS_ENDPOINT_URL=aws.endpoint_url,
+        AWS_REGION=aws.region,
+        AWS_ACCESS_KEY_ID=key,
+        AWS_SECRET_ACCESS_KEY=secret,
+    )
+
+
+def apply(terraform: Terraform, **blocks: Any) -> None:
+    """Apply a configuration that is given in Terraform's JSON syntax."""
+    (terraform.examples / "main.tf.json").write_text(json.dumps(blocks))
+    terraform.run("get", cwd=".")
+    terraform.run("apply", "-auto-approve", cwd=".")
+
+
+def declare(world: World, **variables: Any) -> dict[str, Any]:
+    """Return the module block for a cluster with one Elastic IP."""
+    return {
+        "source": str(ROOT / MODULE),
+        "cluster_id": world.cluster_id,
+        "node_role": world.role,
+        "nodes": {name: {"instance_id": node.instance_id} for name, node in world.nodes.items()},
+        "addresses": {"eip": {"allocation_id": world.addresses["eip"].allocation_id}},
+        **variables,
+    }
+
+
+def declare_overlay_ip(destination: str, *tables: str) -> dict[str, Any]:
+    return {"destination": destination, "route_tables": {table: table for table in tables}}
+
+
+def read_tags(aws: AwsEmulator) -> set[tuple[str, str, str]]:
+    tags = aws.client("ec2").describe_tags()["Tags"]
+    return {(tag["ResourceId"], tag["Key"], tag["Value"]) for tag in tags}
+
+
+def read_policies(aws: AwsEmulator, role: str) -> dict[str, Any]:
+    """Return the document of each inline policy by name, and None for each attached ARN."""
+    iam = aws.client("iam")
+    attached = iam.list_attached_role_policies(RoleName=role)["AttachedPolicies"]
+    return dict.fromkeys(each["PolicyArn"] for each in attached) | {
+        name: iam.get_role_policy(RoleName=role, PolicyName=name)["PolicyDocument"]
+        for name in iam.list_role_policies(RoleName=role)["PolicyNames"]
+    }
+
+
+def test_fallback_has_the_same_policy_and_default_as_join(
+    aws: AwsEmulator, terraform: Terraform, tmp_path: Path
+) -> None:
+    world = World(aws, tmp_path, overlays={"vip": "10.99.0.10"}, tables=2)
+    world.make_unmanaged("fallback")
+    elastic_ips, tables = [world.addresses["eip"].allocation_id], world.overlays["vip"].tables
+    overlay_ips = {
+        "vip": declare_overlay_ip("10.99.0.10/32", *tables),
+        "db": declare_overlay_ip("10.99.0.11/32", tables[0]),
+    }
+    cases: dict[str, tuple[dict[str, Any], Any]] = {
+        "elastic": ({}, (elastic_ips, [])),
+        "disabled": ({"fallback": False}, None),
+        "overlay": ({"overlay_ips": overlay_ips, "addresses": {}, "fallback": True}, ([], tables)),
+        "mixed": ({"overlay_ips": overlay_ips, "fallback": True}, (elastic_ips, tables)),
+        "mixed_default": ({"overlay_ips": overlay_ips}, None),
+    }
+    apply(
+        terraform,
+        module={name: declare(world, cluster_id=name, **case[0]) for name, case in cases.items()},
+        output={name: {"value": f"${{module.{name}.agent_conf}}"} for name in cases},
+    )
+    policies, outputs = read_policies(aws, world.role), terraform.get_outputs(cwd=".")
+    arn_prefix = f"arn:aws:ec2:{aws.region}:{aws.account_id}"
+    nodes = {node.instance_id: node.interface_id for node in world.nodes.values()}
+    for name, (_, ids) in cases.items():
+        expected = ids and fallback_policy.build_policy(arn_prefix, name, nodes, *ids)
+        assert policies.get(fallback_policy.get_policy_name(aws.region, name)) == expected
+        assert f"fallback = {'on' if ids else 'off'}\n" in outputs[name]
+
+
+def test_clusters_of_the_previous_module_lose_nothing_in_the_switch_or_when_another_leaves(
+    aws: AwsEmulator, terraform: Terraform, tmp_path: Path
+) -> None:
+    """The two clusters share a role and a route table."""
+    web = World(aws, tmp_path / "web", cluster_id="web", overlays={"vip": "10.99.0.1"}, tables=1)
+    db = World(aws, tmp_path / "db", cluster_id="db")
+    (table,), policy_arn = web.overlays["vip"].tables, aws.outputs["NodePolicyArn"]
+    modules = {}
+    for world, destination in ((web, "10.99.0.1/32"), (db, "10.99.0.2/32")):
+        world.make_unmanaged("shared")
+        overlay_ips = {"vip": declare_overlay_ip(destination, table)}
+        modules[world.cluster_id] = declare(world, overlay_ips=overlay_ips, fallback=True)
+    previous = {
+        "source": str(export_previous_release(tmp_path / "previous") / MODULE),
+        "arbiter": {
+            "bus_name": aws.outputs["BusName"],
+            "table_name": aws.outputs["TableName"],
+            "function_url": "none",
+            "node_policy_arn": policy_arn,
+        },
+    }
+    apply(terraform, module={name: block | previous for name, block in modules.items()})
+    tags, policies = read_tags(aws), read_policies(aws, "shared")
+    assert (table, "eip-arbiter:route:10.99.0.1/32", "web resource=vip stack=eip-arbiter") in tags
+
+    routes_tag = {"resource_id": table, "key": "eip-arbiter:routes", "value": "yes"}
+    shared = {
+        "aws_iam_role_policy_attachment": {"nodes": {"role": "shared", "policy_arn": policy_arn}},
+        "aws_ec2_tag": {"routes": routes_tag},
+    }
+    removals = [
+        aws.faults.set("slow", operation=operation, seconds=0)
+        for operation in ("DeleteTags", "DeleteRolePolicy", "DetachRolePolicy")
+    ]
+    apply(terraform, module=modules, resource=shared)
+    assert [each.hits for each in removals] == [0, 0, 0]
+    assert (read_tags(aws), read_policies(aws, "shared")) == (tags, policies)
+
+    apply(terraform, module={"web": modules["web"]}, resource=shared)
+    assert [bool(each.hits) for each in removals] == [True, True, False]
+    del policies[fallback_policy.get_policy_name(aws.region, "db")]
+    assert read_policies(aws, "shared") == policies
+    db_address = db.addresses["eip"].allocation_id
+    db_tags = {tag for tag in tags if tag[0] == db_address or tag[2].partition(" ")[0] == "db"}
+    assert tags - read_tags(aws) == db_tags

@@ -1,0 +1,98 @@
+"""Kills `join` and `leave` after each of their AWS calls, and checks that a rerun completes."""
+
+from __future__ import annotations
+
+import itertools
+import threading
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+from botocore.client import BaseClient
+from eip_arbiter_cli.client import ExitCode
+
+from tests.integration.cli.test_onboarding import (
+    BUCKET,
+    assert_installers_expire,
+    ec2,
+    expected_setup,
+    fake_installer,
+    join_args,
+    list_moves,
+    mixed,
+    read_setup,
+    run_on_node,
+    stop_agents,
+)
+from tests.support.cli_fixtures import Run
+from tests.support.cluster_driver import Cluster
+
+pytestmark = pytest.mark.nightly
+
+__all__ = ["fake_installer", "mixed"]
+
+
+class Killed(BaseException):
+    """Simulates that the CLI process is killed."""
+
+
+def run_and_kill_after(number: int, command: Callable[[], object]) -> bool:
+    """Run the command, kill it after `number` mutating calls, and return True if it was killed."""
+    original, counter = BaseClient._make_api_call, itertools.count(1)  # type: ignore[attr-defined] # noqa: SLF001
+
+    def call(client: Any, operation: str, params: Any) -> Any:
+        response = original(client, operation, params)
+        is_cli_call = threading.current_thread() is threading.main_thread()
+        if (
+            is_cli_call
+            and not operation.startswith(("Describe", "Get", "List"))
+            and next(counter) == number
+        ):
+            raise Killed
+        return response
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(BaseClient, "_make_api_call", call)
+        try:
+            command()
+        except Killed:
+            return True
+    return False
+
+
+@pytest.mark.timeout(300)
+def test_join_can_be_rerun_after_being_killed_at_any_step(run: Run, mixed: Cluster) -> None:
+    aws, since = mixed.aws, mixed.aws.journal.now()
+    aws.ssm.shells |= dict.fromkeys(map(mixed.instance, mixed.world.nodes), run_on_node)
+    n2_interface = {"NetworkInterfaceId": mixed.world.nodes["n2"].interface_id}
+    for number in itertools.count(1):
+        if not run_and_kill_after(number, lambda: run(*join_args(mixed))):
+            break
+        if BUCKET in aws.s3.buckets and aws.s3.buckets[BUCKET].objects:
+            assert_installers_expire(aws)
+        assert len(run(*join_args(mixed)).response["installed"]) == 2
+        assert read_setup(mixed) == expected_setup(mixed)
+        assert_installers_expire(aws)
+        del aws.s3.buckets[BUCKET]
+        assert run("leave", mixed.id, "--yes").status == ExitCode.OK
+        ec2(mixed).modify_network_interface_attribute(
+            **n2_interface, SourceDestCheck={"Value": True}
+        )
+    assert number == 17, "3 requests, policy, 6 tags, source/dest. check, 3 S3 calls, 2 commands"
+    assert list_moves(aws, since) == []
+
+
+@pytest.mark.timeout(300)
+def test_leave_can_be_rerun_after_being_killed_at_any_step(run: Run, mixed: Cluster) -> None:
+    since = mixed.aws.journal.now()
+    for number in itertools.count(1):
+        run(*join_args(mixed))
+        # Ten minutes pass in each iteration, but all reports must be in the past.
+        stop_agents(mixed, "n1", "n2", minutes_ago=10 * (20 - number))
+        was_killed = run_and_kill_after(number, lambda: run("leave", mixed.id, "--yes"))
+        assert run("leave", mixed.id, "--yes").status == ExitCode.OK
+        assert (read_setup(mixed), mixed.snapshot.is_empty) == ({}, True)
+        if not was_killed:
+            break
+    assert number == 13, "4 requests, the Elastic IP, 3 tables, policy, 2 interfaces, instances"
+    assert list_moves(mixed.aws, since) == []

@@ -1,0 +1,304 @@
+"""If another tool removes what `join` has set, the problem names it, and `join` restores it."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection
+from dataclasses import replace
+from typing import Any
+
+import pytest
+from eip_arbiter.aws.ec2 import Ec2
+from eip_arbiter_cli.client import ExitCode
+
+from tests.integration.cli.test_fallback import get_refusal, read_policies
+from tests.integration.cli.test_onboarding import VIP, ec2, fake_installer, has_policy, mixed, web
+from tests.support.cli_fixtures import Run
+from tests.support.cluster_driver import Cluster
+from tests.support.local_reconciler import LocalReconciler, SingleClusterEc2
+from tests.support.stack_fixtures import enable_overlay_ips
+
+pytestmark = pytest.mark.slow
+
+__all__ = ["fake_installer", "mixed", "web"]
+
+CLUSTER_TAG = "eip-arbiter:cluster"
+UNNAMED_TAGS = ("eip-arbiter:stack", "eip-arbiter:private-ip:site")
+"""Tags whose loss is no problem, because a cluster that was tagged by hand may lack them too."""
+
+
+class JoinedCluster:
+    """A cluster that the real CLI has joined, with a reconciler that is subject to its IAM policy.
+
+    Attributes:
+        resources: The followed resource of each floating IP.
+        report_fields: Overrides for the reports of both nodes.
+        has_peers: Whether the nodes report each other's instance IDs, which makes them members.
+    """
+
+    def __init__(
+        self, run: Run, cluster: Cluster, resources: dict[str, str], *options: str
+    ) -> None:
+        self.run, self.cluster, self.resources = run, cluster, resources
+        self.report_fields: dict[str, Any] = {}
+        self.has_peers = True
+        local = cluster.local
+        local.now_ms = int(time.time() * 1000)
+        if cluster.world.overlays:
+            enable_overlay_ips(cluster.aws, local)
+        inventory = local.arbiter.inventory
+        assert isinstance(inventory, Ec2)
+        self.scheduled = LocalReconciler(local, cluster)
+        reader = SingleClusterEc2(local.ec2, cluster.id, inventory.providers)
+        self.scheduled.reconciler = replace(self.scheduled.reconciler, ec2=reader)
+        self.join(
+            *(f"--node={node.instance_id}" for node in cluster.world.nodes.values()),
+            *(f"--address={ip}" for ip in resources),
+            *(f"--resource={name}" for name in resources.values()),
+            *options,
+        )
+
+    def join(self, *options: str) -> Any:
+        result = self.run("join", self.cluster.id, *options, "--yes", "--json")
+        assert result.status == ExitCode.OK, result.err
+        return result.response
+
+    def start(self) -> JoinedCluster:
+        """Start the service on n1."""
+        self.send_reports(pending_claims=tuple(self.resources.values()))
+        assert self.check() == ""
+        return self
+
+    def send_reports(self, **of_n1: Any) -> None:
+        cluster = self.cluster
+        for name, peer, build in (("n1", "n2", cluster.runs), ("n2", "n1", cluster.stands_by)):
+            peers = (cluster.instance(peer),) if self.has_peers else ()
+            report = build(name, peers=peers, next_report_within_ms=60_000, **self.report_fields)
+            resources = dict.fromkeys(self.resources.values(), report.resources["eip"])
+            changes = of_n1 if name == "n1" else {}
+            cluster.local.deliver(replace(report, resources=resources, **changes))
+
+    def check(self) -> str:
+        """Let the nodes report, run the reconciler, and return the details of all problems."""
+        self.cluster.local.wait(20)
+        self.send_reports()
+        self.scheduled.run_once(1)
+        return self.scheduled.problems
+
+    def read_tags(self) -> dict[tuple[str, str], str]:
+        """Return the value of each of the arbiter's tags in the account, by resource ID and key."""
+        tags = ec2(self.cluster).describe_tags()["Tags"]
+        return {
+            (tag["ResourceId"], tag["Key"]): tag["Value"]
+            for tag in tags
+            if tag["Key"].startswith("eip-arbiter:")
+        }
+
+    def remove_tags(self, tags: Collection[tuple[str, str]]) -> None:
+        for resource_id, key in tags:
+            ec2(self.cluster).delete_tags(Resources=[resource_id], Tags=[{"Key": key}])
+
+    def read_mapping(self) -> Any:
+        """Return the resource that each IP follows, and where the IP would go on each node."""
+        state = self.cluster.snapshot
+        return {
+            (name, address.ip, node.interface_id, node.private_ip(address.floating_ip))
+            for name, address in state.addresses.items()
+            for node in state.nodes.values()
+        }
+
+    def lose_and_restore(self, tags: Collection[tuple[str, str]], *options: str) -> str:
+        """Remove tags, and check that `join` alone repairs that. Return the problems in between."""
+        before = self.read_tags(), self.read_mapping()
+        self.remove_tags(tags)
+        self.check()
+        problems = self.check()
+        assert self.read_mapping() == before[1], tags
+        assert "down" not in [problem.kind for problem in self.scheduled.health.problems], tags
+        self.join(*options)
+        assert (self.check(), self.read_tags(), self.read_mapping()) == ("", *before), tags
+        return problems
+
+
+@pytest.fixture(autouse=True)
+def enforce_iam(aws: Any, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> None:
+    """Apply the functions' IAM policy to the in-process arbiter, which sends no session token."""
+    # The policy also applies to the calls that create the cluster, so those must come first.
+    for name in {"web", "mixed", "secondary"}.intersection(request.fixturenames):
+        request.getfixturevalue(name)
+    roles = aws.context.function_roles
+    monkeypatch.setitem(roles, "", roles[aws.functions.get("Reconciler").spec.name])
+
+
+@pytest.fixture
+def secondary(web: Cluster) -> dict[str, str]:
+    """Put the Elastic IP on a secondary private IP of a second interface. Return the interfaces."""
+    interface_ids, private_ips = {}, {"n1": "10.0.0.50", "n2": "10.0.1.50"}
+    for index, name in enumerate(web.world.nodes, 1):
+        (node,) = ec2(web).describe_instances(InstanceIds=[web.instance(name)])["Reservations"]
+        new = ec2(web).create_network_interface(
+            SubnetId=node["Instances"][0]["SubnetId"], PrivateIpAddress=f"10.0.{index - 1}.40"
+        )
+        interface_ids[name] = new["NetworkInterface"]["NetworkInterfaceId"]
+        interface = {"NetworkInterfaceId": interface_ids[name]}
+        ec2(web).attach_network_interface(
+            **interface, InstanceId=web.instance(name), DeviceIndex=index
+        )
+        ec2(web).assign_private_ip_addresses(**interface, PrivateIpAddresses=[private_ips[name]])
+    # The device indexes differ, so `join` cannot infer the interface of n2 from that of n1.
+    web.world.tag("n2", "eip-arbiter:interface", interface_ids["n2"])
+    ec2(web).associate_address(
+        AllocationId=web.world.addresses["eip"].allocation_id,
+        NetworkInterfaceId=interface_ids["n1"],
+        PrivateIpAddress=private_ips["n1"],
+        AllowReassociation=True,
+    )
+    return interface_ids
+
+
+def join_web(run: Run, web: Cluster, *options: str) -> JoinedCluster:
+    joined = JoinedCluster(run, web, {web.public_ip: "site"}, *options)
+    joined.report_fields["has_fallback"] = "--no-fallback" not in options
+    return joined
+
+
+def select_tags(joined: JoinedCluster, *resource_ids: str) -> list[tuple[str, str]]:
+    return [tag for tag in joined.read_tags() if tag[0] in resource_ids]
+
+
+@pytest.mark.usefixtures("secondary")
+@pytest.mark.parametrize("name", ["n1", "n2", "eip"])
+def test_each_tag_of_an_instance_or_elastic_ip_is_named_and_restored(
+    run: Run, web: Cluster, name: str
+) -> None:
+    joined, is_ip = join_web(run, web).start(), name == "eip"
+    resource_id = web.world.addresses[name].allocation_id if is_ip else web.instance(name)
+    subject, tags = web.public_ip if is_ip else resource_id, select_tags(joined, resource_id)
+    assert len(tags) == (4 if is_ip else 3)
+    for tag in tags:
+        problems = joined.lose_and_restore([tag])
+        if tag[1] in UNNAMED_TAGS:
+            assert problems == ""
+        else:
+            assert (tag[1] in problems, subject in problems) == (True, True), problems
+    problems = joined.lose_and_restore(tags)
+    assert (CLUSTER_TAG in problems, subject in problems) == (True, True), problems
+
+
+@pytest.mark.parametrize("has_peers", [True, False])
+def test_tags_of_all_nodes_are_named_and_restored(
+    run: Run, web: Cluster, *, has_peers: bool
+) -> None:
+    joined = join_web(run, web)
+    joined.has_peers = has_peers
+    joined.start()
+    nodes = web.world.nodes.values()
+    ids = [id_ for node in nodes for id_ in (node.instance_id, node.interface_id)]
+    # `join` authorizes nodes that are not confirmed members only if the user names them.
+    options = [] if has_peers else [f"--node={node.instance_id}" for node in nodes]
+    problems = joined.lose_and_restore(select_tags(joined, *ids), *options)
+    for node in nodes:
+        assert f"{CLUSTER_TAG}={web.id} is missing on {node.instance_id}" in problems
+    assert "no other node" not in problems
+
+
+def test_join_restores_all_tags_and_both_policies(
+    run: Run, web: Cluster, secondary: dict[str, str]
+) -> None:
+    joined, role = join_web(run, web).start(), f"role-of-{web.id}"
+    policies, iam = read_policies(web), web.aws.client("iam", "lab")
+    web.world.revoke_fallback()
+    iam.detach_role_policy(RoleName=role, PolicyArn=web.aws.outputs["NodePolicyArn"])
+    ids = [*map(web.instance, secondary), *secondary.values()]
+    tags = select_tags(joined, *ids, web.world.addresses["eip"].allocation_id)
+    assert f"{web.public_ip} has lost its {CLUSTER_TAG} tag" in joined.lose_and_restore(tags)
+    assert (read_policies(web), has_policy(web, role)) == (policies, True)
+    assert policies
+
+
+def test_denied_dry_run_names_the_interface_and_ends_with_join(
+    run: Run, web: Cluster, secondary: dict[str, str]
+) -> None:
+    joined = join_web(run, web).start()
+    joined.remove_tags(select_tags(joined, secondary["n2"]))
+    checks = run("doctor", web.id, "--json").response["checks"]
+    expected = f"{CLUSTER_TAG} tag may be missing on {web.instance('n2')} or {secondary['n2']}"
+    assert expected in joined.scheduled.problems
+    (message,) = (check["message"] for check in checks if check["check"] == "tags")
+    command = message.partition("Run: eip-arbiter ")[2]
+    assert command == f"join {web.id} --stack eip-arbiter --region {web.aws.region}"
+    assert run(*command.split(), "--yes").status == ExitCode.OK
+    assert joined.scheduled.problems == "", "the reconciler must not have to repeat the dry run"
+
+
+@pytest.mark.usefixtures("secondary")
+def test_lost_tags_change_nothing_before_the_first_grant_or_after_an_agent_restart(
+    run: Run, web: Cluster
+) -> None:
+    joined = join_web(run, web)
+    joined.report_fields["externally_managed"] = ("site",)
+    joined.report_fields["state"] = "stopped"
+    joined.check()
+    before = joined.read_mapping()
+    assert not web.snapshot.addresses["site"].decision.rule
+    tags = select_tags(joined, web.instance("n2"), web.world.addresses["eip"].allocation_id)
+    joined.remove_tags([tag for tag in tags if tag[1] != CLUSTER_TAG])
+    joined.report_fields["incarnation"] = 2
+    web.local.wait(600)  # The backoff of the EC2 lookups has ended.
+    joined.send_reports()
+    assert joined.read_mapping() == before
+    assert f"{web.public_ip} has lost its eip-arbiter:resource tag" in joined.check()
+    assert joined.read_mapping() == before
+
+
+def test_tags_of_route_tables_are_named_and_restored(run: Run, mixed: Cluster) -> None:
+    joined = JoinedCluster(run, mixed, {mixed.public_ip: "eip", VIP: "vip"}).start()
+    tables = mixed.world.overlays["vip"].tables
+    of_first, of_all = select_tags(joined, tables[0]), select_tags(joined, *tables)
+    for tags in ([of_first[0]], [of_first[1]], of_first, of_all):
+        problems = joined.lose_and_restore(tags)
+        assert all(table in problems and key in problems for table, key in tags), problems
+    joined.remove_tags(of_first)
+    ec2(mixed).delete_route(RouteTableId=tables[0], DestinationCidrBlock=f"{VIP}/32")
+    assert (joined.check(), joined.join()["changes"]) == ("", []), "the table was retired"
+
+
+def test_lost_policy_for_route_tables_needs_the_option_again(run: Run, mixed: Cluster) -> None:
+    joined = JoinedCluster(run, mixed, {mixed.public_ip: "eip", VIP: "vip"}, "--fallback")
+    joined.report_fields["has_fallback"] = True
+    policies = read_policies(joined.start().cluster)
+    mixed.world.revoke_fallback()
+    refusal = get_refusal(run, mixed, "join", mixed.id, "--yes", "--json")
+    assert refusal.endswith("Pass --fallback or --no-fallback.")
+    joined.join("--fallback")
+    assert read_policies(mixed) == policies
+
+
+def test_report_of_one_node_does_not_enable_the_fallback(run: Run, web: Cluster) -> None:
+    joined = join_web(run, web, "--no-fallback").start()
+    joined.send_reports(has_fallback=True)
+    assert (joined.join()["settings"]["fallback"], read_policies(web)) == ("off", {})
+
+
+@pytest.mark.parametrize("is_terminated", [False, True])
+def test_removed_or_terminated_node_has_no_tag_problem(
+    run: Run, web: Cluster, *, is_terminated: bool
+) -> None:
+    joined = join_web(run, web).start()
+    if is_terminated:
+        joined.remove_tags(select_tags(joined, web.instance("n2")))
+        assert CLUSTER_TAG in joined.check()
+        ec2(web).terminate_instances(InstanceIds=[web.instance("n2")])
+        web.local.arbiter.on_instance_state(web.instance("n2"), "terminated", web.local.now_ms)
+    else:
+        assert run("remove-node", web.id, "n2", "--yes").status == ExitCode.OK
+    joined.scheduled.run_once(1)
+    assert "tag" not in joined.scheduled.problems
+
+
+def test_member_that_lost_its_tag_before_its_first_report_is_named(run: Run, web: Cluster) -> None:
+    joined = JoinedCluster(run, web, {web.public_ip: "eip"})
+    joined.remove_tags(select_tags(joined, web.instance("n2")))
+    web.local.deliver(web.runs("n1", peers=(web.instance("n2"),), pending_claims=("eip",)))
+    expected = f"{web.instance('n2')} has not registered, and may lack the {CLUSTER_TAG} tag"
+    assert expected in joined.scheduled.problems

@@ -1,0 +1,213 @@
+"""Tests that run the Ansible role, installed from Git, on two containers with a real systemd.
+
+The installer and the agent's unit are real. The AWS CLI, `crm_resource`, `eip-agent status` and
+`eip-agent setup` are fakes, and tests/cluster/test_terraform_and_ansible.py covers the real ones.
+The tests share the containers and run in file order.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+import subprocess
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+from eip_agent import __version__
+from eip_arbiter_cli.fallback_policy import get_policy_name
+
+from tests import ROOT
+from tests.packages.test_lifecycle import CONFIG
+from tests.support.ansible import GIT_ADDRESS, PROGRAMS, prepare_control_node, write_program
+from tests.support.prerequisites import require
+from tools.lab.systemd_container import SYSTEMD, SystemdContainer
+
+pytestmark = pytest.mark.timeout(600)
+
+PLAYBOOK = "- {hosts: web, become: true, roles: [eip_arbiter.cluster.eip_agent]}"
+OUTPUTS = {"BusName": "bus", "TableName": "table", "FunctionUrl": "none", "NodePolicyArn": "arn"}
+AWS_RESPONSES = {
+    "Stacks": [
+        {
+            "StackName": "eip-arbiter",
+            "StackId": "arn:aws:cloudformation:eu-west-1:123456789012:stack/eip-arbiter/1",
+            "Outputs": [{"OutputKey": key, "OutputValue": value} for key, value in OUTPUTS.items()],
+        }
+    ],
+    "Reservations": [{"Instances": [{"IamInstanceProfile": {"Arn": "arn/nodes"}}]}],
+    "InstanceProfile": {"Roles": [{"RoleName": "nodes"}]},
+    "PolicyNames": [get_policy_name("eu-west-1", "web")],
+    "Tags": [
+        {"ResourceId": "eipalloc-1", "Key": "eip-arbiter:cluster", "Value": "web"},
+        {"ResourceId": "rtb-1", "Key": "eip-arbiter:route:pl-1", "Value": "web resource=vip"},
+        {"ResourceId": "rtb-1", "Key": "eip-arbiter:route:pl-2", "Value": "other resource=db"},
+    ],
+}
+"""The responses to all of the role's calls, merged into one."""
+FAKE_CRM_RESOURCE = "#!/bin/sh\n[ $3 = eip ] || [ $3 = vip ]\n"
+# Each preview of setup takes its exit status from the next line of /run/statuses.
+FAKE_AGENT = """#!/bin/sh
+[ "$1" != status ] || exec echo '{"resources": {"eip": {"is_location_current": true}}}'
+echo "$*" >> /run/calls
+[ "$2" != --yes ] || exit 0
+status=$(head -n 1 /run/statuses); sed -i 1d /run/statuses
+exit "$status"
+"""
+
+
+@dataclass
+class Site:
+    """A control node, and the containers n1 and n2."""
+
+    home: Path
+    environment: dict[str, str]
+    nodes: list[SystemdContainer]
+
+    def run(self, *command: str, status: int = 0) -> str:
+        result = subprocess.run(
+            command, cwd=self.home, env=self.environment, input="", capture_output=True,
+            text=True, check=False, timeout=400,
+        )  # fmt: skip
+        assert result.returncode == status, result.stdout + result.stderr
+        return result.stdout + result.stderr
+
+    def play(self, *options: str, state: str = "trial", status: int = 0, **on_n2: Any) -> str:
+        """Run the role with additional variables for n2, and return the output."""
+        shared = {"eip_agent_cluster_id": "web", "eip_agent_state": state}
+        inventory = {"web": {"vars": shared, "hosts": {"n1": {}, "n2": on_n2}}}
+        (self.home / "hosts.json").write_text(json.dumps(inventory))
+        output = self.run("ansible-playbook", "-ihosts.json", "site.yml", *options, status=status)
+        assert list(self.home.glob("tmp/*/eip-agent.sh")) == []
+        return output
+
+    def read(self, script: str) -> list[str]:
+        return [node.run("sh", "-c", script, check=False).stdout.strip() for node in self.nodes]
+
+    def read_agents(self) -> list[str]:
+        return self.read(f"systemctl show -p MainPID eip-agent; cat {CONFIG} /run/calls")
+
+    def script_setup(self, *statuses: str) -> None:
+        """Set the exit statuses of setup on each node, and forget its earlier calls."""
+        for node, text in zip(self.nodes, statuses, strict=True):
+            node.path("/run/statuses").write_text(text.replace(" ", "\n"))
+            node.path("/run/calls").write_text("")
+
+
+def list_changed(output: str) -> list[str]:
+    return re.findall(r"(?m)^(n\d) +: .*changed=[1-9]", output)
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+    require("root", available=os.geteuid() == 0)
+    require("systemd", available=SYSTEMD.exists())
+    home, prepare = tmp_path_factory.mktemp("ansible"), ": > /etc/resolv.conf"
+    with (
+        SystemdContainer(home / "n1", [], prepare) as n1,
+        SystemdContainer(home / "n2", [], prepare) as n2,
+    ):
+        pids = {"n1": n1.find_init_pid(), "n2": n2.find_init_pid()}
+        site = Site(home, prepare_control_node(home, pids), [n1, n2])
+        write_program(home / "bin/aws", f"#!/bin/sh\necho '{json.dumps(AWS_RESPONSES)}'\n")
+        for node in site.nodes:
+            write_program(node.path("/usr/local/bin/eip-agent"), FAKE_AGENT)
+            write_program(node.path("/usr/local/bin/crm_resource"), FAKE_CRM_RESOURCE)
+        (home / "site.yml").write_text(PLAYBOOK)
+        address = f"git+{GIT_ADDRESS},v{__version__}"
+        assert f":{__version__} was" in site.run("ansible-galaxy", "collection", "install", address)
+        yield site
+
+
+def test_check_mode_reports_the_installation_and_changes_nothing(site: Site) -> None:
+    assert list_changed(site.play("--check", state="active", eip_agent_guard=True)) == ["n1", "n2"]
+    assert site.read("ls -d /etc/eip-agent /run/calls") == ["", ""]
+
+
+def test_failed_installation_leaves_the_next_node_alone(site: Site) -> None:
+    obstacle = site.nodes[0].path("/usr/lib/eip-agent")
+    obstacle.touch()
+    assert "installation failed" in site.play(status=2)
+    obstacle.unlink()
+    assert not site.nodes[1].path("/usr/lib/eip-agent").exists()
+
+
+def test_trial_installs_the_agent_with_the_settings_from_aws(site: Site) -> None:
+    output = site.play("-e", "eip_agent_guard=false", eip_agent_settings={"endpoints": "ipv4"})
+    assert list_changed(output) == ["n1", "n2"]
+    assert site.read("systemctl is-active eip-agent eip-metadata-guard") == ["active\ninactive"] * 2
+    expected = {"table = table", "resources = eip vip", "fallback = on", "endpoints = ipv4"}
+    assert expected <= set(site.read(f"cat {CONFIG}")[1].splitlines())
+    assert site.read("cat /run/calls") == ["", ""]
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "error"),
+    [
+        ("eip_agent_settings", {"endpoints": "dual-stack"}, "is not one of"),
+        ("eip_agent_settings", {"fallback": "off"}, "determines fallback itself"),
+        ("eip_agent_settings", {"resources": "eipp"}, "failed: [n2] (item=eipp)"),
+        ("eip_agent_cluster_id", "wep", "No floating IP is tagged"),
+        ("eip_agent_pacemaker", "false", "no variable eip_agent_pacemaker"),
+        ("eip_agent_state", "trail", "must be one of"),
+        ("eip_agent_state", "trial", "have different values"),
+    ],
+)
+def test_mistake_on_one_node_changes_no_node(site: Site, name: str, value: Any, error: str) -> None:
+    before = site.read_agents()
+    assert error in site.play(state="active", status=2, **{name: value})
+    assert site.read_agents() == before
+
+
+def test_failed_setup_leaves_the_next_node_alone(site: Site) -> None:
+    site.script_setup("1", "2")
+    assert list_changed(site.play(state="active", status=2)) == []
+    assert site.read("cat /run/calls") == ["setup", ""]
+
+
+def test_check_mode_only_previews_setup(site: Site) -> None:
+    site.script_setup("75", "2")
+    output = site.play("--check", state="active", eip_agent_settings={"endpoints": "auto"})
+    assert list_changed(output) == ["n2"]
+    assert site.read("cat /run/calls") == ["setup", "setup"]
+
+
+def test_activation_runs_setup_and_enables_the_guard_on_request(site: Site) -> None:
+    site.script_setup("75 0", "2")
+    output = site.play(
+        state="active",
+        eip_agent_allow_dummy=True,
+        eip_agent_guard=True,
+        eip_agent_guard_users=["backup"],
+    )
+    assert list_changed(output) == ["n2"]
+    assert site.read("tail -n 1 /run/calls") == ["setup", "setup --yes --allow-dummy"]
+    assert site.read("systemctl is-enabled eip-metadata-guard") == ["disabled", "enabled"]
+    assert site.read("nft list ruleset | grep skuid | grep -w $(id -u backup)")[1]
+
+
+def test_removal_refuses_a_node_of_another_cluster(site: Site) -> None:
+    site.script_setup("2", "2")
+    before = site.read_agents()
+    site.play(state="absent", status=2, eip_agent_cluster_id="db")
+    assert site.read_agents() == before
+
+
+def test_removal_waits_for_the_active_node(site: Site) -> None:
+    site.script_setup("75 75", "")
+    site.play("--limit=n1", state="absent", status=2)
+    assert all(site.read("ls /usr/bin/eip-agent"))
+    site.script_setup("75 2", "2")
+    site.play(state="absent")
+    assert site.read("tail -n 1 /run/calls; ls /usr/bin/eip-agent") == ["setup --yes --leave"] * 2
+
+
+def test_role_passes_ansible_lint(tmp_path: Path) -> None:
+    require(".venv-e2e (make .venv-e2e/.ok)", available=PROGRAMS.exists())
+    shutil.copytree(ROOT / "roles", tmp_path / "roles")
+    site = Site(tmp_path, {"PATH": f"{PROGRAMS}:/usr/bin", "HOME": str(tmp_path)}, [])
+    site.run("ansible-lint", "--offline", "--profile", "production", "roles/eip_agent")

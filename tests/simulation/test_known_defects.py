@@ -1,0 +1,67 @@
+"""Generated seeds find the defects of version 0.6.0, and pass with their fixes.
+
+A change to `make_plan` or to the model can give a seed another run. To find a new seed, undo the
+fix, and run `python -m tests.simulation --seeds 2000`.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+import pytest
+
+from tests.simulation.checks import Check
+from tests.simulation.episodes import run
+from tests.simulation.plans import make_plan
+
+pytestmark = pytest.mark.slow
+
+DECISION = "eip_arbiter.decision"
+
+
+class Fix(NamedTuple):
+    """A seed that fails `check` if the attribute `target` is replaced with `defect`."""
+
+    seed: int
+    check: Check
+    target: str
+    defect: object
+
+
+FIXES = {
+    "an old claim does not return the IP": Fix(
+        2105,
+        Check.IP_STAYS_OFF_DEAD_NODE,
+        f"{DECISION}.context.DecisionContext.may_have_failed_over",
+        False,
+    ),
+    "a node without quorum claims nothing": Fix(
+        26291, Check.SERVING_CLONE_KEEPS_IP, "eip_agent.cluster.Cluster.must_stop_resources", False
+    ),
+    "a claimant must win the fence race": Fix(
+        583, Check.SERVING_CLONE_KEEPS_IP, f"{DECISION}.silence.UNCLEAN_STATES", ()
+    ),
+    "a peer with quorum responds for the holder": Fix(
+        7076,
+        Check.SERVING_CLONE_KEEPS_IP,
+        f"{DECISION}.silence.is_seen_by_quorate_peer",
+        lambda *_: False,
+    ),
+    "the holder has time to notice a broken link": Fix(
+        2696, Check.HEALTHY_HOLDER_KEEPS_IP, f"{DECISION}.silence.STEADY_REPORT_INTERVAL_MS", 2_000
+    ),
+    "the first report after a gap confirms no outage": Fix(
+        1200392, Check.NO_FALSE_DOWN, "eip_arbiter.health.availability.FIRST_REPORT_WAIT_MS", 0
+    ),
+    "a waiting fallback polls the cluster": Fix(
+        1201567, Check.FALLBACK_IN_TIME, "eip_agent.fallback.is_waiting", lambda _: False
+    ),
+}
+
+
+@pytest.mark.parametrize("name", FIXES)
+def test_seed_passes_only_with_its_fix(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    fix = FIXES[name]
+    assert not run(make_plan(fix.seed)).violations
+    monkeypatch.setattr(fix.target, fix.defect)
+    assert fix.check in {violation.check for violation in run(make_plan(fix.seed)).violations}
