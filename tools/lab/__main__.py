@@ -14,6 +14,7 @@ from tools.lab.demo.results import Result, write_json
 from tools.lab.demo.scenarios import SCENARIOS
 from tools.lab.emulator.server import PortError
 from tools.lab.timeline import Verbosity
+from tools.real_demo import launcher
 
 _MAX_PORT = 65535
 
@@ -55,7 +56,7 @@ def _parse_port(text: str) -> int:
 def _build_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m tools.lab", description=__doc__)
     commands = parser.add_subparsers(dest="command", required=True)
-    demo = commands.add_parser("demo", help="show failovers on a simulated cluster")
+    demo = commands.add_parser("demo", help="show failovers on a simulated or a real cluster")
     add = demo.add_argument
     add("--scenarios", nargs="+", metavar="NAME", help="run only these scenarios")
     add("--json", type=_parse_output_file, metavar="FILE", help="write the results to a file")
@@ -68,6 +69,12 @@ def _build_parser() -> argparse.ArgumentParser:
         help="also show the nodes' reports and the arbiter's decisions",
     )
     add("--serve", action="store_true", help="operate the cluster yourself, in a browser")
+    add("--real", action="store_true", help="operate a real Pacemaker cluster (needs root)")
+    add(
+        "--variant",
+        metavar="NAME",
+        help=f"the kind of cluster for --real (default: {launcher.DEFAULT_VARIANT})",
+    )
     add("--port", type=_parse_port, default=0, help="dashboard port (default: any free port)")
     add("--aws-port", type=_parse_port, default=0, help="AWS API port (default: any free port)")
     return parser
@@ -77,7 +84,13 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Run a command. Return 0 on success, 1 if a scenario failed, or 2 if it could not run."""
     parser = _build_parser()
     args = parser.parse_args(arguments)
+    if args.real and (args.serve or args.scenarios or args.json or args.port or args.aws_port):
+        parser.error("--real can only be combined with --variant")
+    if args.variant and not args.real:
+        parser.error("--variant needs --real")
     try:
+        if args.real:
+            return launcher.run(args.variant or launcher.DEFAULT_VARIANT)
         return 0 if all(result.ok for result in _run_demo(args)) else 1
     except (UsageError, PortError, ClusterError) as error:
         print(f"{parser.prog} {args.command}: {error}", file=sys.stderr)
