@@ -18,6 +18,7 @@ from tests import ROOT
 from tests.cluster.harness.terminal import find_install_command
 from tests.cluster.test_sandbox import is_alive, list_process_tree
 from tools.lab.__main__ import main
+from tools.lab.cluster import sandbox
 
 WAIT_SECONDS = 300
 
@@ -61,7 +62,7 @@ def migrate_and_fail_over(log: Path) -> None:
 @pytest.mark.real_cluster(outside=True)
 @pytest.mark.timeout(900)
 def test_cluster_migrates_and_fails_over_and_is_gone_after_ctrl_c(tmp_path: Path) -> None:
-    log, mounts = tmp_path / "demo.log", Path("/proc/self/mountinfo").read_text()
+    log = tmp_path / "demo.log"
     with log.open("wb") as output:
         demo = subprocess.Popen(
             [sys.executable, "-m", "tools.lab", "demo", "--real"],
@@ -76,7 +77,8 @@ def test_cluster_migrates_and_fails_over_and_is_gone_after_ctrl_c(tmp_path: Path
         demo.kill()
     assert len(pids) > 20
     assert not list(filter(is_alive, pids))
-    assert Path("/proc/self/mountinfo").read_text() == mounts
+    assert str(sandbox.STATE) not in Path("/proc/self/mountinfo").read_text()
+    assert "unshare:" not in log.read_text()
 
 
 def test_missing_packages_are_named_before_anything_starts(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import select
 import signal
 import subprocess
 import sys
@@ -25,7 +26,8 @@ def run(variant_name: str) -> int:
     """
     _check_requirements(variant_name)
     reader, writer = os.pipe()
-    command = [sys.executable, "-m", "tools.real_demo", variant_name, str(reader)]
+    # With -B, the imports leave no bytecode in the clone.
+    command = [sys.executable, "-B", "-m", "tools.real_demo", variant_name, str(reader)]
     process = sandbox.start(command, pass_fds=[reader])
     try:
         # The demo prints this ID for `nsenter`, but cannot look it up in its own PID namespace.
@@ -70,9 +72,10 @@ def _find_init_pid(process: subprocess.Popen[bytes]) -> int | None:
 
 
 def _remove_sandbox(process: subprocess.Popen[bytes]) -> None:
-    """Kill the sandbox's first process, which exits only after all the other processes have."""
-    if pid := _find_init_pid(process):
-        with contextlib.suppress(ProcessLookupError, subprocess.TimeoutExpired):
-            os.kill(pid, signal.SIGKILL)
-            process.wait(_EXIT_TIMEOUT_SECONDS)
-    process.kill()
+    """Kill the sandbox, and wait for its first process, which exits only after all the others."""
+    pid = _find_init_pid(process)
+    process.kill()  # The kernel then kills the first process.
+    process.wait()
+    if pid:
+        with contextlib.suppress(ProcessLookupError):
+            select.select([os.pidfd_open(pid)], [], [], _EXIT_TIMEOUT_SECONDS)
