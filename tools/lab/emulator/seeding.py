@@ -48,6 +48,7 @@ def launch_instance(
             region_name=aws.region,
             subnet_id=subnet_id,
             private_ip=private_ip,
+            associate_public_ip=None,  # The subnet decides.
         ).instances
         interface = instance.nics[0]
         ec2.create_tags([instance.id, interface.id], dict(tags))
