@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import select
 import signal
 import subprocess
 import sys
@@ -12,6 +11,7 @@ import time
 from pathlib import Path
 
 from tools.lab.cluster import sandbox
+from tools.lab.cluster.processes import get_pid_namespace, wait_for_exit
 from tools.lab.cluster.protocol import ClusterError
 
 DEFAULT_VARIANT = "web"
@@ -74,8 +74,8 @@ def _find_init_pid(process: subprocess.Popen[bytes]) -> int | None:
 def _remove_sandbox(process: subprocess.Popen[bytes]) -> None:
     """Kill the sandbox, and wait for its first process, which exits only after all the others."""
     pid = _find_init_pid(process)
+    namespace = get_pid_namespace(pid) if pid else None
     process.kill()  # The kernel then kills the first process.
     process.wait()
-    if pid:
-        with contextlib.suppress(ProcessLookupError):
-            select.select([os.pidfd_open(pid)], [], [], _EXIT_TIMEOUT_SECONDS)
+    if namespace:
+        wait_for_exit(namespace, "", _EXIT_TIMEOUT_SECONDS)
