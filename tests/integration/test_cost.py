@@ -51,6 +51,7 @@ def count_operations(
     return dict(collections.Counter(call.operation for call in cluster.calls(since, principal)))
 
 
+@pytest.mark.slow
 def test_steady_state_heartbeat_costs_only_one_dynamodb_call(
     aws: AwsEmulator, cluster: Cluster
 ) -> None:

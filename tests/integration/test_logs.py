@@ -62,6 +62,7 @@ def queries() -> dict[str, str]:
     return {"dashboard": dashboard, "runbook": runbook}
 
 
+@pytest.mark.slow
 def test_lines_have_rfc_3339_timestamps_and_the_dashboard_shows_decisions_and_failures(
     aws: AwsEmulator, cluster: Cluster
 ) -> None:

@@ -90,6 +90,7 @@ def test_report_is_rejected_if_the_item_has_another_version(
     assert_rejected_by_both_transports(cluster, cluster.claims("n2").to_detail(), error)
 
 
+@pytest.mark.slow
 def test_instance_event_is_rejected_if_the_item_has_another_version(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     cluster.send(cluster.keeps_claiming("n2"))
@@ -131,6 +132,7 @@ def test_list_and_dashboard_show_the_error_next_to_the_other_clusters(
     assert healthy.id in overview
 
 
+@pytest.mark.slow
 def test_reconciler_skips_an_item_with_another_version_and_checks_the_other_clusters(
     local_reconciler: LocalReconciler, new_cluster: NewCluster, local: LocalArbiter
 ) -> None:

@@ -83,6 +83,7 @@ def test_clones_get_no_ip_even_if_all_members_are_down() -> None:
     assert "active-node-silent" not in run_scenario(Plan(), *faults).grants
 
 
+@pytest.mark.slow
 @pytest.mark.slow_after_first
 @pytest.mark.parametrize("kind", ["ban_everywhere", "power_loss_everywhere"])
 def test_lasting_outage_opens_down_in_time(kind: str) -> None:

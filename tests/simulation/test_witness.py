@@ -21,6 +21,7 @@ FAILED_START = (
 """The active node sees the service start on n2. Its report arrives after that start has failed."""
 
 
+@pytest.mark.slow
 @pytest.mark.slow_after_first
 @pytest.mark.parametrize("size", [2, 3, 5])
 def test_planned_move_reaches_a_node_whose_agent_is_dead(size: int) -> None:

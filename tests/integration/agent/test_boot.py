@@ -49,6 +49,7 @@ def systemd(node: FakeNode) -> Iterator[Systemd]:
     fake.close()
 
 
+@pytest.mark.slow
 def test_agent_is_ready_before_imds_responds_and_reports_afterward(
     node: FakeNode, systemd: Systemd
 ) -> None:

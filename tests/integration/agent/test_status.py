@@ -90,6 +90,7 @@ def test_state_with_another_schema_version_is_an_error_in_log_and_status(node: F
     node.wait_for_log(error)
 
 
+@pytest.mark.slow
 def test_error_from_aws_cannot_control_the_terminal_or_forge_a_log_line(node: FakeNode) -> None:
     error = json.dumps({"__type": "Denied", "message": "\x1b[2J\n<3>forged"}).encode()
     node.region.behavior = "throttle"

@@ -94,6 +94,7 @@ def test_failed_email_is_retried_by_the_next_run_without_repeating_the_events(
     assert web.receive_event_types() == []
 
 
+@pytest.mark.slow
 def test_subject_is_the_alert_if_the_service_failed_again_while_sns_was_down(
     aws: AwsEmulator, web: AlertedCluster
 ) -> None:

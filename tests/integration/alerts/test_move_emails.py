@@ -38,6 +38,7 @@ def test_failover_is_emailed_with_its_reason(web: AlertedCluster) -> None:
     assert "Reason: n1 is not running the resource." in email.text
 
 
+@pytest.mark.slow
 def test_failover_before_the_first_check_is_emailed(local: LocalArbiter, cluster: Cluster) -> None:
     local.settle_on_n1(cluster)
     web = AlertedCluster(local, cluster)
@@ -55,6 +56,7 @@ def test_move_and_return_between_two_runs_share_one_email(web: AlertedCluster) -
     assert "Reason: n2 is not running the resource. It was assigned 2 times" in email.text
 
 
+@pytest.mark.slow
 def test_fallback_move_is_emailed_with_its_node_and_time(web: AlertedCluster) -> None:
     cluster, local = web.cluster, web.local
     local.deliver(cluster.runs("n1", peers=(cluster.instance("n2"),)))

@@ -48,6 +48,7 @@ def test_each_inactive_subscription_gets_one_warning(
         assert "secret" not in warning["message"]
 
 
+@pytest.mark.slow
 def test_doctor_warns_if_it_cannot_list_the_subscriptions(
     aws: AwsEmulator, cluster: Cluster
 ) -> None:

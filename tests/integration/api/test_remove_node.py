@@ -48,6 +48,7 @@ class TestRemoveNode:
         assert report is not None
         assert report.incarnation == 2
 
+    @pytest.mark.slow
     def test_doctor_is_ok_after_a_departed_node_is_removed(
         self, cluster: Cluster, local: LocalArbiter, new_cluster: Any
     ) -> None:

@@ -20,6 +20,7 @@ def report_prediction(cluster: Cluster, local: LocalArbiter, **prediction: Any) 
     local.deliver(cluster.stands_by("n2", **prediction))
 
 
+@pytest.mark.slow
 def test_doctor_reports_a_problem_until_the_ban_is_cleared(
     cluster: Cluster, local: LocalArbiter
 ) -> None:

@@ -49,6 +49,7 @@ def predict_and_move(cluster: Cluster) -> tuple[bool, bool]:
     return UNAUTHORIZED not in message, cluster.world.holder() == "n2"
 
 
+@pytest.mark.slow
 @pytest.mark.slow_after_first
 @pytest.mark.parametrize("checks_both", [False, True], ids=["checks named resource", "checks both"])
 @pytest.mark.parametrize("untagged", [(), ("interface",), ("instance",), ("instance", "interface")])

@@ -52,6 +52,7 @@ FLOODS: dict[str, Callable[[Cluster, int], NodeReport]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.slow_after_first
 @pytest.mark.parametrize("kind", FLOODS)
 def test_report_flood_causes_no_more_ec2_calls_than_one_registration(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from eip_contract.address import Phase
 
 from tests.support.cluster_driver import Cluster
@@ -11,6 +12,7 @@ from tools.lab.emulator.cloud import AwsEmulator
 
 
 class TestDrift:
+    @pytest.mark.slow
     def test_address_is_restored_when_the_holder_reports_that_it_is_missing(
         self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
     ) -> None:

@@ -22,6 +22,7 @@ from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.faults import Fault
 
 
+@pytest.mark.slow
 def test_move_completes_in_the_same_invocation_if_ec2_throttles_once(
     aws: AwsEmulator,
     cluster: Cluster,
@@ -163,6 +164,7 @@ def test_denied_move_is_logged_counted_and_retried_later(
     assert moved_once_to(cluster, "n2", since)
 
 
+@pytest.mark.slow
 def test_move_is_repeated_after_a_lost_response_and_the_address_moves_once(
     aws: AwsEmulator,
     cluster: Cluster,

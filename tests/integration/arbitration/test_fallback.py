@@ -331,6 +331,7 @@ def test_cluster_that_stays_silent_is_alerted_by_the_first_run(web: Web) -> None
     assert web.notifier.kinds == [PROBLEM_OPENED]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("web", ["route"], indirect=True)
 def test_route_is_restored_if_its_mover_dies_before_it_reports(web: Web) -> None:
     web.use_fallback("n2")

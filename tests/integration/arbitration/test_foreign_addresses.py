@@ -103,6 +103,7 @@ class TestAttackerWithTagPermissions:
         assert blocked_cluster.world.holder() == "n1"
         assert "outside this cluster" in local.query("doctor", blocked_cluster)["message"]
 
+    @pytest.mark.slow
     def test_alert_is_sent_if_the_resource_runs_without_its_address(
         self, blocked_cluster: Cluster, local: LocalArbiter
     ) -> None:
@@ -119,6 +120,7 @@ class TestAttackerWithTagPermissions:
         assert [report_start(cluster), report_start(cluster, seconds=60)] == [None, None]
         assert cluster.world.holder() == "n1"
 
+    @pytest.mark.slow
     def test_swapping_address_tags_does_not_take_an_address_that_is_in_use(
         self, local_reconciler: LocalReconciler, new_cluster: NewCluster
     ) -> None:
@@ -158,6 +160,7 @@ class TestAttackerWithTagPermissions:
 class TestTwoStacks:
     """For Elastic IPs, IAM also blocks the previous stack. See test_least_privilege.py."""
 
+    @pytest.mark.slow
     def test_address_of_another_stack_is_never_registered(
         self, cluster: Cluster, local: LocalArbiter
     ) -> None:
@@ -187,6 +190,7 @@ class TestTwoStacks:
         local_reconciler.run_once()
         assert "typo" in local_reconciler.problems
 
+    @pytest.mark.slow
     def test_previous_stack_does_not_change_routes(
         self, new_cluster: NewCluster, routing: LocalArbiter
     ) -> None:

@@ -18,6 +18,7 @@ def with_maintenance_mode(report: NodeReport) -> NodeReport:
     return replace(report, pacemaker_state=NodeState.MAINTENANCE)
 
 
+@pytest.mark.slow
 def test_manually_moved_ip_stays_until_maintenance_ends_and_is_not_down(
     local_reconciler: LocalReconciler,
 ) -> None:

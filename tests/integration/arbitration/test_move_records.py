@@ -55,6 +55,7 @@ def test_fallback_move_soon_after_another_move_is_recorded_once(
     assert web.list_sent(ADDRESS_MOVED)[1].detail["fallback_moved_at_ms"] == web.moved_at_ms["n1"]
 
 
+@pytest.mark.slow
 @needs_dynamodb
 @pytest.mark.slow_after_first
 @both_kinds

@@ -50,6 +50,7 @@ def publishing_arbiter(aws: AwsEmulator, local: LocalArbiter) -> LocalArbiter:
     return local
 
 
+@pytest.mark.slow
 def test_move_is_published_once_after_it_settles(
     aws: AwsEmulator, cluster: Cluster, bus: list[Event]
 ) -> None:

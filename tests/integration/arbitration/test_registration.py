@@ -30,6 +30,7 @@ def tag(aws: AwsEmulator, resource: str, name: str, value: str) -> None:
     )
 
 
+@pytest.mark.slow
 def test_agent_restart_refreshes_the_node_from_ec2(
     aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:

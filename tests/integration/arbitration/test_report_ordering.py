@@ -87,6 +87,7 @@ def test_address_moves_once_when_reports_are_delayed_by_up_to_20_seconds(
     assert [move.to_instance for move in cluster.moves(since)] == [cluster.instance("n2")]
 
 
+@pytest.mark.slow
 def test_claim_delayed_too_long_by_eventbridge_is_not_granted(cluster: Cluster) -> None:
     cluster.send(cluster.stands_by("n2"))
     accepted_at = datetime.now(UTC) - timedelta(seconds=40)

@@ -13,6 +13,7 @@ from tests.support.moves import ASSOCIATE, StallsAfterTheGrant
 from tools.lab.emulator.cloud import AwsEmulator
 
 
+@pytest.mark.slow
 def test_stalled_invocation_skips_an_ec2_call_that_could_miss_the_deadline(
     cluster: Cluster, local: LocalArbiter
 ) -> None:

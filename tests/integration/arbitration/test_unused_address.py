@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.moves import is_unchanged
@@ -10,6 +12,7 @@ from tools.lab.emulator.cloud import AwsEmulator
 DAY_SECONDS = 86_400
 
 
+@pytest.mark.slow
 def test_unused_address_stays_for_a_day_and_moves_on_the_next_claim(
     aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:

@@ -43,6 +43,7 @@ def history_messages(cluster: Cluster) -> list[str]:
 
 
 class TestOneLostResponse:
+    @pytest.mark.slow
     def test_failover_request_is_accepted(
         self, cluster: Cluster, local: LocalArbiter, drop_responses: Callable[..., None]
     ) -> None:

@@ -70,6 +70,7 @@ def list_due_times(state: ClusterState, days: int, *, is_denied: bool = False) -
     return times
 
 
+@pytest.mark.slow
 def test_idle_clusters_are_tested_once_a_day_at_different_times() -> None:
     state, hours = snapshot(holding(), standing_by()), set()
     first, *daily = list_due_times(state, days=3)
@@ -119,6 +120,7 @@ def test_dry_runs_are_repeated_after_a_day(local_reconciler: LocalReconciler) ->
     assert counts == [2, 0, 2, 0]
 
 
+@pytest.mark.slow
 def test_dry_runs_are_repeated_after_a_node_has_joined(
     new_cluster: Callable[..., Cluster], local: LocalArbiter
 ) -> None:

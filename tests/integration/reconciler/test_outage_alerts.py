@@ -113,6 +113,7 @@ def test_failover_sends_no_alert_if_node_died_long_after_its_last_report(
     assert PROBLEM_OPENED not in web.receive_event_types()
 
 
+@pytest.mark.slow
 @pytest.mark.slow_after_first
 @pytest.mark.parametrize("is_slow", [False, True])
 def test_crash_of_a_node_sends_each_email_once_and_no_resolution_reads_like_an_outage(

@@ -101,6 +101,7 @@ def test_removed_private_ip_is_reported_until_it_is_restored(
     assert (network.reconcile()["state"], network.target) == ("ok", "10.0.0.50")
 
 
+@pytest.mark.slow
 def test_active_node_without_its_private_ip_is_not_ok_on_the_primary_ip(network: Network) -> None:
     network.change("unassign", 50, "n1")
     network.cluster.world.associate("n1")

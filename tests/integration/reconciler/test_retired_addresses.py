@@ -78,6 +78,7 @@ def test_untagged_address_is_retired_when_nodes_report_its_resource_deleted(
     assert after_tag_removal.reconciler.fleet_store.list_cluster_ids() == frozenset()
 
 
+@pytest.mark.slow
 def test_untagged_address_remains_a_problem_while_its_resource_runs(
     after_tag_removal: LocalReconciler,
 ) -> None:

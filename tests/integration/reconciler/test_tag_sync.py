@@ -187,6 +187,7 @@ class TestAddressSync:
     def allocation_id(self, local_reconciler: LocalReconciler, resource: str = "eip") -> str:
         return local_reconciler.cluster.world.addresses[resource].allocation_id
 
+    @pytest.mark.slow
     @pytest.mark.slow_after_first
     @pytest.mark.parametrize(
         ("key", "registered", "tagged"),

@@ -21,6 +21,7 @@ def cluster(new_cluster: NewCluster) -> Cluster:
     return new_cluster(resources=(), overlays={"eip": VIP})
 
 
+@pytest.mark.slow
 def test_all_route_tables_point_to_the_claiming_node(
     cluster: Cluster, routing: LocalArbiter
 ) -> None:
@@ -35,6 +36,7 @@ def test_all_route_tables_point_to_the_claiming_node(
     assert len(cluster.world.route_targets("eip")) == 3
 
 
+@pytest.mark.slow
 def test_stale_describe_results_neither_delay_nor_skip_a_move(
     aws: AwsEmulator, cluster: Cluster, routing: LocalArbiter
 ) -> None:
@@ -48,6 +50,7 @@ def test_stale_describe_results_neither_delay_nor_skip_a_move(
         assert cluster.address.decision.phase is Phase.SETTLED
 
 
+@pytest.mark.slow
 def test_stale_describe_result_for_one_table_does_not_exclude_it_from_a_move(
     aws: AwsEmulator, cluster: Cluster, routing: LocalArbiter
 ) -> None:
@@ -85,6 +88,7 @@ def deny_route_changes(local: LocalArbiter, table: str) -> list[str]:
     return called_tables
 
 
+@pytest.mark.slow
 def test_only_the_failed_table_is_retried_once_describe_results_are_current(
     cluster: Cluster, routing: LocalArbiter
 ) -> None:

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import re
 
+import pytest
+
 from tests import ROOT
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
 
 
+@pytest.mark.slow
 def test_history_entry_expires_after_the_documented_retention(
     cluster: Cluster, local: LocalArbiter
 ) -> None:

@@ -128,6 +128,7 @@ def test_near_miss_differs_from_a_match_in_one_fact(scenario: Scenario) -> None:
     assert scenario.expected.rule != load_scenarios()[scenario.extends].expected.rule
 
 
+@pytest.mark.slow
 def test_each_changed_fact_is_a_single_value() -> None:
     for path in SCENARIO_FOLDER.glob("*.yaml"):
         for entry in yaml.safe_load(path.read_text(encoding="utf-8")):

@@ -82,6 +82,7 @@ def checks() -> Checks:
     return Checks()
 
 
+@pytest.mark.slow
 def test_problem_is_alerted_once_after_its_grace_period_and_then_resolved(checks: Checks) -> None:
     assert checks.run(2, NO_STANDBY) == []
     assert checks.run(600, NO_STANDBY) == [AT_RISK]
