@@ -20,13 +20,13 @@ class Check:
         id: The name in the report and in the documentation.
         expectation: What the check expects to observe.
         function: Returns what it has observed, or raises `CheckFailedError`.
-        is_required: True if the later checks cannot run unless this check passes.
+        needs: The ID of the check that must have passed before this check can run, or "".
     """
 
     id: str
     expectation: str
     function: Callable[[Run], str]
-    is_required: bool = False
+    needs: str = ""
 
 
 def _run_in_order(*steps: Callable[[Run], str]) -> Callable[[Run], str]:
@@ -35,55 +35,95 @@ def _run_in_order(*steps: Callable[[Run], str]) -> Callable[[Run], str]:
 
 
 CHECKS = (
-    Check("arbiter_stack", "SAM deploys the arbiter", deployment.deploy_arbiter, is_required=True),
+    Check("arbiter_stack", "SAM deploys the arbiter", deployment.deploy_arbiter),
     Check(
         "cluster_stack",
         "CloudFormation deploys the example cluster",
         deployment.deploy_cluster,
-        is_required=True,
+        needs="arbiter_stack",
+    ),
+    Check("boot", "Both nodes boot", deployment.wait_for_boot, needs="cluster_stack"),
+    Check(
+        "own_report", "A node may send its own report", permissions.check_own_report, needs="boot"
     ),
     Check(
-        "boot",
-        "Both nodes boot, and `eip-arbiter join` sets them up",
-        _run_in_order(deployment.wait_for_boot, deployment.join_cluster),
-        is_required=True,
+        "dual_stack",
+        "The dual-stack endpoint accepts a report",
+        permissions.check_dual_stack,
+        needs="boot",
     ),
-    Check("doctor", "The cluster is ok, and its fallback is ready", deployment.check_doctor),
-    Check("agents", "Reports work via EventBridge and the function URL", deployment.check_agents),
-    Check("own_report", "A node may send its own report", permissions.check_own_report),
-    Check("dual_stack", "The dual-stack endpoint accepts a report", permissions.check_dual_stack),
     Check(
         "report_from_peer",
         "A node may not send another node's report",
         permissions.check_report_from_peer,
+        needs="boot",
     ),
     Check(
         "report_from_administrator",
         "An administrator may not send a node's report",
         permissions.check_report_from_administrator,
+        needs="arbiter_stack",
+    ),
+    # Before `join`, the nodes have no permission to move the IP, so only the arbiter can do that.
+    Check(
+        "switchover",
+        "The arbiter moves the IP in a switchover, and the client recovers",
+        failovers.measure_switchover,
+        needs="boot",
+    ),
+    Check(
+        "arbiter_events",
+        "The arbiter may publish events",
+        monitoring.check_arbiter_events,
+        needs="boot",
+    ),
+    Check("join", "`eip-arbiter join` adds the fallback", deployment.join_cluster, needs="boot"),
+    Check(
+        "doctor",
+        "The cluster is ok, and its fallback is ready",
+        deployment.check_doctor,
+        needs="join",
+    ),
+    Check(
+        "agents",
+        "Reports work via EventBridge and the function URL",
+        deployment.check_agents,
+        needs="boot",
     ),
     Check(
         "fallback_other_ip",
         "A node may not take another Elastic IP",
         permissions.check_fallback_other_ip,
+        needs="join",
     ),
     Check(
         "fallback_other_node",
         "A node may not move its cluster's Elastic IP to another instance",
         permissions.check_fallback_other_node,
+        needs="join",
     ),
     Check(
         "fallback_route",
         "A node may route its cluster's overlay IP to itself",
         permissions.check_fallback_route,
+        needs="join",
     ),
     Check(
         "fallback_own_ip",
         "A node may move its cluster's Elastic IP to itself, and does so while the arbiter is down",
         _run_in_order(permissions.check_fallback_own_ip, failovers.measure_fallback),
+        needs="join",
     ),
-    Check("switchover", "The client recovers from a switchover", failovers.measure_switchover),
-    Check("power_loss", "The client recovers from a power loss", failovers.measure_power_loss),
-    Check("arbiter_events", "The arbiter may publish events", monitoring.check_arbiter_events),
-    Check("metrics", "The dashboard finds the arbiter's metrics", monitoring.check_metrics),
+    Check(
+        "power_loss",
+        "The client recovers from a power loss",
+        failovers.measure_power_loss,
+        needs="boot",
+    ),
+    Check(
+        "metrics",
+        "The dashboard finds the arbiter's metrics",
+        monitoring.check_metrics,
+        needs="boot",
+    ),
 )

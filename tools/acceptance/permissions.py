@@ -14,6 +14,7 @@ from tools.acceptance.errors import CheckFailedError
 from tools.acceptance.run import OVERLAY_IP, Node, Run
 
 _ALLOWED = "allowed"
+_ANY_INSTANCE = "i-0123456789abcdef0"
 _EVENT_DENIED = "AccessDeniedException"
 _EC2_DENIED = "UnauthorizedOperation"
 
@@ -40,7 +41,7 @@ def check_report_from_peer(run: Run) -> str:
 
 def check_report_from_administrator(run: Run) -> str:
     """Send a node's event with the administrator's credentials. Only the bus policy denies this."""
-    report = _build_report(run, run.get_instances()["n1"])
+    report = _build_report(run, _ANY_INSTANCE)
     try:
         (result,) = run.client("events").put_events(Entries=[report])["Entries"]
     except ClientError as error:

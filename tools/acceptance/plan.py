@@ -46,7 +46,8 @@ def format_plan(name: str) -> str:
     return f"""\
 The acceptance test deploys EIP Arbiter with a two-node cluster, checks that AWS behaves as the
 project assumes, and measures three failovers. We estimate that it takes 35 minutes. It deletes its
-stacks at the end, and also after an error or Ctrl-C.
+stacks at the end, and also after an error or Ctrl-C. Before that, it saves the stacks' events
+and the logs in dist/acceptance/, without credentials.
 
 Requirements:
   A region without important clusters, in which EC2 has an IPv6 endpoint

@@ -5,11 +5,12 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
 
 from tools.acceptance.errors import AcceptanceError
 from tools.acceptance.nodes import Nodes
-from tools.acceptance.sam import Sam
+from tools.acceptance.sam import ROOT, Sam
 from tools.acceptance.stacks import Stacks
 from tools.acceptance.timing import Timing
 from tools.acceptance.web_client import WebClient
@@ -65,6 +66,7 @@ class Run:
         kms_key: The ARN of the key for the arbiter's stack, or "".
         timing: The timeouts and intervals.
         web_client: Requests the cluster's web page from outside AWS.
+        output_folder: Receives a folder with the report and the evidence.
     """
 
     name: str
@@ -77,6 +79,7 @@ class Run:
     kms_key: str = ""
     timing: Timing = field(default_factory=Timing)
     web_client: WebClient = field(default_factory=WebClient)
+    output_folder: Path = ROOT / "dist/acceptance"
 
     def __post_init__(self) -> None:
         self.stack_names = StackNames.for_run(self.name)

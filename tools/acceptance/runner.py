@@ -14,6 +14,7 @@ from typing import Literal, NamedTuple
 from tools.acceptance.checks import CHECKS, Check
 from tools.acceptance.cleanup import delete_resources, find_resources
 from tools.acceptance.errors import AcceptanceError, CheckFailedError, describe_error
+from tools.acceptance.evidence import redact, save_evidence
 from tools.acceptance.run import Run
 
 _STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -50,31 +51,41 @@ def log(message: str) -> None:
 
 
 def run_acceptance_test(run: Run, checks: Sequence[Check] = CHECKS) -> ExitStatus:
-    """Run the checks, clean up, and print the report.
+    """Run the checks, save the evidence, clean up, and print the report.
 
     Raises:
-        AcceptanceError: Resources with the run's names exist. Nothing was changed.
+        AcceptanceError: Resources with the run's names exist, or the report's folder cannot be
+            created. Nothing was changed.
     """
     if existing := find_resources(run):
         raise AcceptanceError(
             f"These resources already exist: {', '.join(existing)}. "
             "If an earlier run left them, use --clean-up. Otherwise, use another --name."
         )
+    folder = _create_folder(run)
     results = dict.fromkeys(checks, _SKIPPED)
     with _interrupt_once() as ignore_signals:
         try:
             for check in checks:
+                passed = {each.id for each, result in results.items() if result.status == "passed"}
+                if check.needs and check.needs not in passed:
+                    results[check] = Result("skipped", f"{check.needs} has not passed")
+                    continue
                 log(f"Checking: {check.expectation}")
                 results[check] = _run_check(run, check)
-                if check.is_required and results[check].status != "passed":
-                    break
         except KeyboardInterrupt:
             log("Interrupted")
         finally:
             with contextlib.suppress(KeyboardInterrupt):  # A signal may arrive at this moment.
                 ignore_signals()
+            log(f"Saving the events and the logs in {folder}")
+            with _log_write_error():
+                save_evidence(run, folder)
             is_clean = clean_up(run)
-    print(format_report(run, results, is_clean=is_clean))
+    report = format_report(run, results, is_clean=is_clean)
+    with _log_write_error():
+        (folder / "report.txt").write_text(report.lstrip() + "\n", encoding="utf-8")
+    print(f"{report}\nThe report, the events and the logs are in {folder}")
     if not is_clean:
         return ExitStatus.RESOURCES_REMAIN
     has_passed = all(result.status == "passed" for result in results.values())
@@ -97,12 +108,25 @@ def format_report(run: Run, results: Mapping[Check, Result], *, is_clean: bool) 
         lines.append(f"{result.status:<8} {check.id}: {check.expectation}")
         lines += [f"{'':<8} {line}" for line in result.message.splitlines()]
     lines.append("\nAll resources were deleted." if is_clean else "\nRESOURCES REMAIN. See above.")
-    return (
-        "\n".join(lines)
-        .replace(run.account, "ACCOUNT")
-        .replace(run.client_ip, "CLIENT-ADDRESS")
-        .replace(f"{Path.home()}/", "~/")
-    )
+    return redact(run, "\n".join(lines))
+
+
+def _create_folder(run: Run) -> Path:
+    folder = run.output_folder / time.strftime(f"{run.name}-%Y%m%d-%H%M%S")
+    try:
+        folder.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        raise AcceptanceError(f"Cannot create the folder for the report: {error}") from None
+    return folder
+
+
+@contextlib.contextmanager
+def _log_write_error() -> Iterator[None]:
+    """Keep a full disk from preventing the cleanup or the printed report."""
+    try:
+        yield
+    except OSError as error:
+        log(f"Cannot save a file: {error}")
 
 
 def _run_check(run: Run, check: Check) -> Result:

@@ -20,6 +20,7 @@ from unittest.mock import patch
 from tests.tools.acceptance.fake_cloudformation import FakeCloudFormation, FakeSam
 from tests.tools.acceptance.stubs import Json, create_stub
 from tools.acceptance.deployment import AGENT_STATUS, WAIT_FOR_BOOT
+from tools.acceptance.evidence import READ_JOURNAL
 from tools.acceptance.failovers import POWER_LOSS, START_PACEMAKER, STOP_PACEMAKER
 from tools.acceptance.nodes import AGENT_LIBRARY
 from tools.acceptance.probe import CONFIG_FILE
@@ -81,6 +82,8 @@ class SimulatedNodes(WebClient):
             script = "true"
         elif script == WAIT_FOR_BOOT:
             script = "true"
+        elif script == READ_JOURNAL:
+            script = f"echo 'The journal of {name}'"
         elif script == AGENT_STATUS:
             script = f"PYTHONPATH={AGENT_PATH} {python} -m eip_agent status --config {config}"
         else:
@@ -127,7 +130,14 @@ class EmulatedAccount:
         self._stubs = {name: create_stub(name, handler) for name, handler in handlers.items()}
         sam = FakeSam(aws.region, cloudformation=self.cloudformation)
         self.run = Run(
-            "eip-acceptance", aws.account_id, aws.region, self.client, sam, CLIENT_IP, timing=TIMING
+            "eip-acceptance",
+            aws.account_id,
+            aws.region,
+            self.client,
+            sam,
+            CLIENT_IP,
+            timing=TIMING,
+            output_folder=folder / "output",
         )
 
     def client(self, service: str, **_options: Any) -> Any:

@@ -113,7 +113,15 @@ def _describe(operation: str, request: Json, record: StackRecord) -> Json:
         }
         return {"Stacks": [stack]}
     if operation == "DescribeStackEvents":
-        return {"StackEvents": []}
+        event = {
+            **dict.fromkeys(
+                ("StackId", "EventId", "StackName", "LogicalResourceId"), request["StackName"]
+            ),
+            "Timestamp": 0,
+            "ResourceStatus": record.status,
+            "ResourceProperties": str(record.parameters),
+        }
+        return {"StackEvents": [event]}
     assert operation == "DescribeStackResource"
     assert record.deployed
     resource = record.deployed.resources[request["LogicalResourceId"]]

@@ -11,6 +11,7 @@ from tests import ROOT
 from tools.acceptance import deployment, monitoring, permissions
 from tools.acceptance.checks import CHECKS
 from tools.acceptance.errors import CheckFailedError
+from tools.acceptance.evidence import redact
 from tools.acceptance.failovers import evaluate_responses
 from tools.acceptance.timing import Timing
 from tools.acceptance.web_client import Response
@@ -38,6 +39,19 @@ def test_page_names_exactly_the_checks_that_exist() -> None:
     cells = [row["Check"] for row in read_assumptions() if "Check" in row]
     named = {name for cell in cells for name in cell.split(", ")}
     assert named == {f"`{check.id}`" for check in CHECKS}
+
+
+def test_each_check_needs_only_an_earlier_check() -> None:
+    for index, check in enumerate(CHECKS):
+        assert check.needs in {"", *(earlier.id for earlier in CHECKS[:index])}
+
+
+def test_evidence_has_no_credentials() -> None:
+    run = Mock(account="123456789012", client_ip="")
+    query = "X-Amz-Credential=secret%2F1&X-Amz-Security-Token=secret&X-Amz-Signature=secret"
+    text = redact(run, f"curl https://bucket/a?{query} failed for ASIAABCDEFGHIJKLMNOP")
+    assert not re.search("secret|ASIA", text)
+    assert text.endswith(" failed for ACCESS-KEY-ID")
 
 
 def test_downtime_is_the_longest_gap_even_if_the_new_node_has_already_responded() -> None:

@@ -25,7 +25,7 @@ pytestmark = [pytest.mark.nightly, pytest.mark.timeout(300)]
 
 DEPLOY = CHECKS[0]
 RESOURCES = ["stack", "stack", "bucket", "table"]
-LATER = Check("later", "A later check", lambda _run: "")
+LATER = Check("later", "A later check", lambda _run: "", needs="broken")
 Capture = pytest.CaptureFixture[str]
 
 
@@ -38,13 +38,13 @@ def run(account: EmulatedAccount) -> Run:
 
 
 def raise_in_check(error: BaseException) -> Check:
-    return Check("broken", "A broken check", Mock(side_effect=error), is_required=True)
+    return Check("broken", "A broken check", Mock(side_effect=error))
 
 
 @pytest.mark.parametrize(
     ("error", "status"), [(CheckFailedError("no"), "failed"), (KeyError("bug"), "error")]
 )
-def test_error_in_a_required_check_skips_the_rest_and_cleans_up(
+def test_error_skips_the_dependent_check_and_cleans_up(
     account: EmulatedAccount, run: Run, capsys: Capture, error: Exception, status: str
 ) -> None:
     assert run_acceptance_test(run, [DEPLOY, raise_in_check(error), LATER]) == ExitStatus.NOT_PASSED
@@ -63,7 +63,7 @@ def test_signal_stops_the_run_and_more_signals_do_not_stop_the_cleanup(
 
     handler = signal.getsignal(number)
     account.client("s3").meta.events.register("provide-client-params", send_signal)
-    checks = [DEPLOY, Check("signal", "", send_signal), LATER]
+    checks = [DEPLOY, Check("signal", "", send_signal), replace(LATER, needs="")]
     assert run_acceptance_test(run, checks) == ExitStatus.NOT_PASSED
     output = capsys.readouterr().out
     assert "Still cleaning up" in output

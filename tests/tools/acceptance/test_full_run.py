@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import re
+import time
 from dataclasses import replace
 
 import pytest
@@ -25,7 +26,8 @@ def parse_statuses(output: str) -> dict[str, str]:
 
 
 def select_checks(*ids: str) -> list[Check]:
-    return [check for check in CHECKS if check.is_required or check.id in ids]
+    prerequisites = {check.needs for check in CHECKS}
+    return [check for check in CHECKS if check.id in {*prerequisites, *ids}]
 
 
 def test_full_run_passes_every_check_and_cleans_up(
@@ -51,21 +53,52 @@ def test_full_run_passes_every_check_and_cleans_up(
     assert isinstance(account.run.web_client, SimulatedNodes)
     assert sorted(account.run.web_client.installed_on) == ["n1", "n2"], "`join` installs the agent"
 
-    fallback, switchover, power_loss = map(float, re.findall(r"downtime was ([0-9.]+) s", output))
+    switchover, fallback, power_loss = map(float, re.findall(r"downtime was ([0-9.]+) s", output))
     assert min(fallback, switchover) >= LAYOUT.mapping_seconds
     assert power_loss >= LAYOUT.mapping_seconds + 2, "Corosync needs 2 s to drop a node"
     moves = [move for move in account.aws.journal.moves() if move.to_instance]
     targets = [key for key, _ in itertools.groupby(move.to_instance for move in moves)]
     first, second = targets[:2]
-    # The first start, the standby node's own call, its repair, the fallback, the switchover and the
+    # The first start, the switchover, the standby node's own call, its repair, the fallback and the
     # power loss.
     assert targets == [first, second] * 3
     movers = [
         next(group).principal for _, group in itertools.groupby(moves, lambda m: m.to_instance)
     ]
-    assert [mover in {"n1", "n2"} for mover in movers] == [False, True, False, True, False, False]
+    assert [mover in {"n1", "n2"} for mover in movers] == [False, False, True, False, True, False]
     reroutes = [r for r in account.aws.journal.reroutes() if r.destination == f"{OVERLAY_IP}/32"]
     assert len({(each.table_id, each.to_interface) for each in reroutes}) >= 3 * 2
+
+
+def test_failed_join_hides_no_other_result_and_the_evidence_is_saved(
+    account: EmulatedAccount, capsys: pytest.CaptureFixture[str]
+) -> None:
+    account.aws.faults.set(
+        "error", principal="operator", operation="PutRolePolicy", code="AccessDenied", status=403
+    )
+
+    def write_log_line(run: Run) -> str:
+        # The emulator does not send the functions' output to CloudWatch Logs.
+        logs, group = run.client("logs"), run.stacks.get_physical_id(run.name, "Logs")
+        logs.create_log_stream(logGroupName=group, logStreamName="local")
+        event = {"timestamp": int(time.time() * 1000), "message": "A function's line"}
+        logs.put_log_events(logGroupName=group, logStreamName="local", logEvents=[event])
+        return ""
+
+    checks = [*CHECKS, Check("log", "", write_log_line)]
+    assert run_acceptance_test(account.run, checks) == ExitStatus.NOT_PASSED
+
+    output = capsys.readouterr().out
+    expected = {check.id: "skipped" if check.needs == "join" else "passed" for check in checks}
+    assert parse_statuses(output) == expected | {"join": "failed"}, output
+    assert account.list_resources() == []
+    files = {path.stem: path.read_text() for path in account.run.output_folder.glob("*/*")}
+    assert not [text for text in files.values() if "Not available" in text or "X-Amz" in text]
+    assert files["report"] in output
+    assert "CREATE_COMPLETE" in files["events-eip-acceptance-cluster"]
+    assert files["functions"] == "A function's line\n"
+    assert files["agent-n2"] == "The journal of n2\n"
+    assert files["console-n1"].strip()
 
 
 def test_false_assumptions_about_permissions_are_reported_as_failed(
@@ -87,7 +120,9 @@ def test_false_assumptions_about_permissions_are_reported_as_failed(
     failing = ["agents", "report_from_peer", "report_from_administrator"]
     failing += ["fallback_other_ip", "fallback_other_node"]
     checks = select_checks("doctor", "own_report", *failing)
-    checks.insert(4, Check("widen", "", allow_any_association))
+    checks.insert(
+        [check.id for check in checks].index("agents"), Check("widen", "", allow_any_association)
+    )
 
     status = run_acceptance_test(account.run, checks)
 
