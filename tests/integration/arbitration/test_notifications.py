@@ -79,6 +79,7 @@ def test_no_move_is_published_if_the_holder_wrongly_reports_a_missing_address(
     cluster: Cluster, publishing_arbiter: LocalArbiter, bus: list[Event]
 ) -> None:
     publishing_arbiter.settle_on_n1(cluster)
+    bus.clear()  # Only the first cluster of a module settles through a real grant.
     for _ in range(4):
         publishing_arbiter.deliver(cluster.runs("n1", public_ips=()), after_seconds=20)
     assert (cluster.address.decision.term, cluster.world.holder()) == (1, "n1")
