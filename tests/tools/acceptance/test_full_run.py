@@ -85,7 +85,9 @@ def test_failed_join_hides_no_other_result_and_the_evidence_is_saved(
         logs.put_log_events(logGroupName=group, logStreamName="local", logEvents=[event])
         return ""
 
-    checks = [*CHECKS, Check("log", "", write_log_line)]
+    # Unlike the example's nodes, the simulated nodes have the fallback on before `join`.
+    checks = [check for check in CHECKS if check.id != "agents"]
+    checks.append(Check("log", "", write_log_line))
     assert run_acceptance_test(account.run, checks) == ExitStatus.NOT_PASSED
 
     output = capsys.readouterr().out
