@@ -197,8 +197,18 @@ def start_agent(cluster: RealCluster, name: str, env: Mapping[str, str] | None =
     )
     node = cluster.node(name)
     cluster.wait_until(
-        lambda: not agent.is_running or bool(node.pids("eip-agent")), "the agent starts", 60
+        lambda: not agent.is_running or _has_agent_set_its_name(node), "the agent starts", 60
     )
+
+
+def _has_agent_set_its_name(node: Node) -> bool:
+    # The process has that name twice: as the launcher script, and after Python has started.
+    for pid in node.pids("eip-agent"):
+        with contextlib.suppress(OSError):  # The process may have just exited.
+            is_python = b"eip-agent.pyz" in Path(f"/proc/{pid}/cmdline").read_bytes()
+            if is_python and pid in node.pids("eip-agent"):
+                return True
+    return False
 
 
 def build_package(kind: str = "deb") -> Path:
