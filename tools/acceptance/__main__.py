@@ -29,7 +29,7 @@ _S3_CONFIG = Config(
 )
 """The global endpoint of a new bucket redirects for hours, and nodes do not follow redirects."""
 _SESSION_SECONDS = 90 * 60
-"""How long the credentials must stay valid. This is three times the expected duration of a run."""
+"""How long the credentials must stay valid. This is twice the expected duration of a run."""
 
 
 def parse_arguments(argv: Sequence[str] | None = None) -> argparse.Namespace:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from tools.acceptance import deployment, failovers, monitoring, permissions
+from tools.acceptance import addresses, deployment, failovers, monitoring, permissions
 from tools.acceptance.run import Run
 
 
@@ -125,5 +125,23 @@ CHECKS = (
         "The dashboard finds the arbiter's metrics",
         monitoring.check_metrics,
         needs="boot",
+    ),
+    Check(
+        "associate_address",
+        f"AssociateAddress takes at most {addresses.MAX_ASSOCIATE_SECONDS:.0f} s",
+        addresses.measure_association,
+        needs="cluster_stack",
+    ),
+    Check(
+        "new_public_ip",
+        "A node gets a new auto-assigned address after the Elastic IP has left it",
+        addresses.measure_new_public_ip,
+        needs="cluster_stack",
+    ),
+    Check(
+        "arbiter_alarm",
+        "ArbiterAlarm is OK, and fires while the arbiter is throttled",
+        monitoring.check_arbiter_alarm,
+        needs="arbiter_stack",
     ),
 )

@@ -45,17 +45,10 @@ def measure_power_loss(run: Run) -> str:
 
 def measure_fallback(run: Run) -> str:
     """Stop Pacemaker on the active node while the arbiter is down, so that a node moves the IP."""
-    lambda_client = run.client("lambda")
     with contextlib.ExitStack() as restore:
 
         def stop_arbiter_and_pacemaker(active: Node, _standby: Node) -> None:
-            # The function Api stays available, because it moves an IP only on request.
-            for logical_id in ("Arbitration", "Reconciler"):
-                name = run.stacks.get_physical_id(run.stack_names.arbiter, logical_id)
-                lambda_client.put_function_concurrency(
-                    FunctionName=name, ReservedConcurrentExecutions=0
-                )
-                restore.callback(lambda_client.delete_function_concurrency, FunctionName=name)
+            restore.enter_context(run.throttle_arbiter())
             time.sleep(run.timing.settle_seconds)  # Running invocations must end first.
             restore.callback(run.nodes.run, active.instance, START_PACEMAKER)
             run.nodes.run(active.instance, STOP_PACEMAKER)

@@ -1,8 +1,9 @@
-"""The checks that the arbiter's moves appear in its events and on its dashboard."""
+"""The checks of the arbiter's events, its dashboard and its alarm."""
 
 from __future__ import annotations
 
 import json
+import time
 from datetime import UTC, datetime, timedelta
 
 from tools.acceptance.errors import CheckFailedError
@@ -37,3 +38,25 @@ def check_metrics(run: Run) -> str:
     if not run.timing.poll(count_moves):
         raise CheckFailedError(f"{expression} found no move")
     return "the dashboard's expression found the moves"
+
+
+def check_arbiter_alarm(run: Run) -> str:
+    """Wait until `ArbiterAlarm` is OK. Then throttle the arbiter until the alarm fires."""
+    name = run.stacks.get_physical_id(run.stack_names.arbiter, "ArbiterAlarm")
+
+    def describe_alarm() -> dict[str, str]:
+        return dict(run.client("cloudwatch").describe_alarms(AlarmNames=[name])["MetricAlarms"][0])
+
+    def wait_for_state(state: str, situation: str) -> None:
+        timeout_seconds = run.timing.long_wait_seconds
+        if not run.timing.poll(lambda: describe_alarm()["StateValue"] == state, timeout_seconds):
+            alarm = describe_alarm()
+            raise CheckFailedError(
+                f"The state is {alarm['StateValue']} {situation}: {alarm.get('StateReason', '')}"
+            )
+
+    wait_for_state("OK", "although the arbiter is not throttled")
+    with run.throttle_arbiter():
+        throttled_at = time.monotonic()
+        wait_for_state("ALARM", "although the arbiter is throttled")
+        return f"the alarm was OK, and fired after {time.monotonic() - throttled_at:.0f} s"

@@ -60,7 +60,7 @@ def check_fallback_other_ip(run: Run) -> str:
 def check_fallback_other_node(run: Run) -> str:
     """Let the standby node try to associate the cluster's Elastic IP with the other node."""
     active, standby = run.wait_for_active_and_standby()
-    allocation_id = _get_allocation_id(run)
+    allocation_id = run.describe_elastic_ip()["AllocationId"]
     by_interface = _build_association(allocation_id, NetworkInterfaceId=active.interface)
     by_instance = _build_association(allocation_id, InstanceId=active.instance)
     _call_ec2(run, standby, by_interface, _EC2_DENIED)
@@ -82,7 +82,8 @@ def check_fallback_route(run: Run) -> str:
 def check_fallback_own_ip(run: Run) -> str:
     """Let the standby node take the cluster's Elastic IP. The arbiter then moves it back."""
     _, standby = run.wait_for_active_and_standby()
-    request = _build_association(_get_allocation_id(run), NetworkInterfaceId=standby.interface)
+    allocation_id = run.describe_elastic_ip()["AllocationId"]
+    request = _build_association(allocation_id, NetworkInterfaceId=standby.interface)
     message = _call_ec2(run, standby, request, _ALLOWED)
     # Traffic follows a move with a delay. The next check must not mistake that for the repair.
     address = run.get_public_address()
@@ -112,11 +113,6 @@ def _build_association(allocation_id: str, **target: str) -> dict[str, str]:
         "AllowReassociation": "true",
         **target,
     }
-
-
-def _get_allocation_id(run: Run) -> str:
-    response = run.client("ec2").describe_addresses(PublicIps=[run.get_public_address()])
-    return str(response["Addresses"][0]["AllocationId"])
 
 
 def _build_report(run: Run, instance: str) -> dict[str, str]:

@@ -45,9 +45,11 @@ def format_plan(name: str) -> str:
     total = sum(item.count * item.hourly_usd for item in COST_ITEMS)
     return f"""\
 The acceptance test deploys EIP Arbiter with a two-node cluster, checks that AWS behaves as the
-project assumes, and measures three failovers. We estimate that it takes 35 minutes. It deletes its
-stacks at the end, and also after an error or Ctrl-C. Before that, it saves the stacks' events
-and the logs in dist/acceptance/, without credentials.
+project assumes, and measures three failovers. We estimate that it takes 45 minutes and costs
+${total:.2f}. Checks that time out can add another hour.
+
+The test deletes its stacks at the end, and also after an error or Ctrl-C. Before that, it saves
+the stacks' events and the logs in dist/acceptance/, without credentials.
 
 Requirements:
   A region without important clusters, in which EC2 has an IPv6 endpoint

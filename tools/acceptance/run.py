@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -94,6 +95,27 @@ class Run:
     def get_public_address(self) -> str:
         """Return the cluster's Elastic IP."""
         return self.stacks.get_outputs(self.stack_names.cluster)["PublicAddress"]
+
+    def describe_elastic_ip(self) -> dict[str, Any]:
+        """Return EC2's description of the cluster's Elastic IP."""
+        response = self.client("ec2").describe_addresses(PublicIps=[self.get_public_address()])
+        return dict(response["Addresses"][0])
+
+    @contextlib.contextmanager
+    def throttle_arbiter(self) -> Iterator[None]:
+        """Make Lambda refuse to run the arbiter during a block.
+
+        The function Api stays available, because it moves an IP only on request.
+        """
+        lambda_client = self.client("lambda")
+        with contextlib.ExitStack() as restore:
+            for logical_id in ("Arbitration", "Reconciler"):
+                name = self.stacks.get_physical_id(self.stack_names.arbiter, logical_id)
+                lambda_client.put_function_concurrency(
+                    FunctionName=name, ReservedConcurrentExecutions=0
+                )
+                restore.callback(lambda_client.delete_function_concurrency, FunctionName=name)
+            yield
 
     def call_api(self, action: str, **fields: str) -> Any:
         """Call the arbiter's API for the cluster. Raise `AcceptanceError` if the function fails."""

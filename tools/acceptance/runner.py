@@ -11,6 +11,7 @@ from pathlib import Path
 from types import FrameType
 from typing import Literal, NamedTuple
 
+from tools.acceptance.assumptions import describe_assumptions
 from tools.acceptance.checks import CHECKS, Check
 from tools.acceptance.cleanup import delete_resources, find_resources
 from tools.acceptance.errors import AcceptanceError, CheckFailedError, describe_error
@@ -73,6 +74,7 @@ def run_acceptance_test(run: Run, checks: Sequence[Check] = CHECKS) -> ExitStatu
                     continue
                 log(f"Checking: {check.expectation}")
                 results[check] = _run_check(run, check)
+                log(f"{check.id}: {results[check].status}")
         except KeyboardInterrupt:
             log("Interrupted")
         finally:
@@ -106,7 +108,10 @@ def format_report(run: Run, results: Mapping[Check, Result], *, is_clean: bool) 
     lines = [f"\nAcceptance test report for {run.region}, {time.strftime('%Y-%m-%d')}\n"]
     for check, result in results.items():
         lines.append(f"{result.status:<8} {check.id}: {check.expectation}")
-        lines += [f"{'':<8} {line}" for line in result.message.splitlines()]
+        details = result.message.splitlines()
+        if result.status == "failed":
+            details += describe_assumptions(check.id)
+        lines += [f"{'':<8} {line}" for line in details]
     lines.append("\nAll resources were deleted." if is_clean else "\nRESOURCES REMAIN. See above.")
     return redact(run, "\n".join(lines))
 

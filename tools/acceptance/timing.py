@@ -17,6 +17,7 @@ class Timing:
     Attributes:
         poll_seconds: The time between two polls.
         deploy_seconds: The timeout for creating or deleting a stack, and for the first boot.
+        long_wait_seconds: The timeout for a change that takes AWS a few minutes.
         wait_seconds: The timeout for anything else.
         settle_seconds: How long the client observes the service before and after a failover. The
             arbiter is more patient with a node for 20 s after a move, so this must be longer.
@@ -24,6 +25,7 @@ class Timing:
 
     poll_seconds: float = 3.0
     deploy_seconds: float = 900.0
+    long_wait_seconds: float = 600.0
     wait_seconds: float = 300.0
     settle_seconds: float = 30.0
 

@@ -164,10 +164,9 @@ def build_simulated_cluster(
     *,
     token_ms: int = 1000,
     cluster_id: str = CLUSTER_ID,
+    has_fallback: bool = True,
 ) -> SimulatedCluster:
     """Build a cluster whose nodes start the agent, a metadata service and a web page at boot.
-
-    The agents' fallback is on, so the caller must give the nodes its permissions.
 
     Args:
         folder: The parent of the nodes' folders.
@@ -176,6 +175,7 @@ def build_simulated_cluster(
         pages: The port of each node's web page.
         token_ms: Corosync's token timeout.
         cluster_id: The value of the tag `eip-arbiter:cluster`.
+        has_fallback: True if the agents' fallback is on. The caller must add its permissions.
     """
     ports = {node: find_free_port() for node in pages}
 
@@ -189,7 +189,7 @@ def build_simulated_cluster(
                 resources=" ".join(world.resources),
                 run_dir=str(node.run_dir),
                 state_dir=str(node.state_dir),
-                fallback="on",
+                fallback="on" if has_fallback else "off",
                 metadata_endpoint=f"http://127.0.0.1:{metadata_port}",
             )
         )

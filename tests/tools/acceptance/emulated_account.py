@@ -35,24 +35,35 @@ from tools.lab.emulator.wire import Reply, Request, WireError
 from tools.lab.emulator.world import StackWorld
 
 CLIENT_IP = "198.51.100.77"
-LAYOUT = replace(LAYOUTS["dual-stack"], mapping_seconds=2.0)
+LAYOUT = replace(LAYOUTS["dual-stack"], mapping_seconds=2.0, new_address_seconds=8.0)
 TIMING = Timing(poll_seconds=0.5, wait_seconds=150, settle_seconds=3)
 _SEARCH = re.compile(r"""SEARCH\('\{"(.+)",Cluster\} MetricName="(\w+)"', 'Sum', 60\)""")
 
 
 class SimulatedNodes(WebClient):
-    """The example cluster's nodes with real agents, and a fake of the internet in front of them."""
+    """The example cluster's nodes with real agents, and a fake of the internet in front of them.
+
+    Attributes:
+        unreachable_node: The name of a node that the client's packets do not reach, or "".
+    """
 
     def __init__(self, account: EmulatedAccount) -> None:
         record = account.cloudformation.stacks[account.run.stack_names.cluster]
         instances = {"n1": record.outputs["FirstInstance"], "n2": record.outputs["SecondInstance"]}
         self._aws, self._admin_cidr = account.aws, record.parameters["AdminCidr"]
         self.installed_on: list[str] = []
+        self.unreachable_node, self._account = "", account
         self._names = {instance: name for name, instance in instances.items()}
         self._ports = {name: find_free_port() for name in instances}
         world = StackWorld(self._aws, account.folder / "metadata", CLUSTER, instances, LAYOUT)
+        self._auto_ips = world.auto_ips
         self.cluster = build_simulated_cluster(
-            account.folder, self._aws, world, self._ports, cluster_id=CLUSTER
+            account.folder,
+            self._aws,
+            world,
+            self._ports,
+            cluster_id=CLUSTER,
+            has_fallback=account.will_join,
         )
         for name, instance in instances.items():
             self._aws.ssm.shells[instance] = partial(self._run_command, name)
@@ -63,10 +74,20 @@ class SimulatedNodes(WebClient):
         node = self._names.get(moves[-1].to_instance or "") if moves else None
         is_mapped = moves and time.monotonic() - moves[-1].at >= LAYOUT.mapping_seconds
         is_admitted = (self._admin_cidr, port) == (f"{CLIENT_IP}/32", 80)
+        is_admitted &= node != self.unreachable_node
         if node and is_mapped and is_admitted and self.cluster.running_since(node):
             return super().fetch_node_name("127.0.0.1", self._ports[node])
         time.sleep(TIMEOUT_SECONDS)  # Packets are dropped, not rejected.
         return None
+
+    def show_auto_assigned_ips(self, parsed: Json, **_: object) -> None:
+        """Add the addresses that only the metadata has to a response of `DescribeInstances`."""
+        for reservation in parsed.get("Reservations", ()):
+            for instance in reservation["Instances"]:
+                instance.pop("PublicIpAddress", None)
+                address = self._auto_ips.get(self._names.get(instance["InstanceId"], ""))
+                if address and self._account.assigns_public_ips:
+                    instance["PublicIpAddress"] = address
 
     def _run_command(self, name: str, script: str) -> subprocess.CompletedProcess[str]:
         """Run a command with the node's files. Simulate the commands that need a real machine."""
@@ -81,7 +102,7 @@ class SimulatedNodes(WebClient):
             self.installed_on.append(name)
             script = "true"
         elif script == WAIT_FOR_BOOT:
-            script = "true"
+            script = "true" if self._account.is_user_data_working else "false"
         elif script == READ_JOURNAL:
             script = f"echo 'The journal of {name}'"
         elif script == AGENT_STATUS:
@@ -106,16 +127,22 @@ class EmulatedAccount:
     Attributes:
         run: A run in this account, which has not started yet.
         enforces_bus_policy: False if the bus accepts any event, as the emulator's own bus does.
+        is_user_data_working: False if cloud-init reports an error.
+        assigns_public_ips: False if EC2 shows no auto-assigned addresses.
+        will_join: False if `join` will fail. The simulated agents cannot restart, so they begin
+            with the setting for the fallback that they would have after `join`.
+        throttled_functions: The names of the functions whose reserved concurrency is 0.
     """
 
     def __init__(self, aws: AwsEmulator, folder: Path, exits: contextlib.ExitStack) -> None:
         self.aws, self.folder, self._exits = aws, folder, exits
         self.cloudformation = FakeCloudFormation(aws, folder)
         self.cloudformation.on_created = self._boot_nodes
-        self.enforces_bus_policy = True
+        self.enforces_bus_policy = self.is_user_data_working = self.assigns_public_ips = True
+        self.will_join = True
         self._handle_events = aws.events.handle_request
         exits.enter_context(patch.object(aws.events, "handle_request", self._apply_bus_policy))
-        self._throttled_functions: set[str] = set()
+        self.throttled_functions: set[str] = set()
         self._invoke = aws.functions.invoke
         exits.enter_context(patch.object(aws.functions, "invoke", self._invoke_unless_throttled))
         concurrency = create_stub("lambda", self._handle_concurrency)
@@ -169,6 +196,9 @@ class EmulatedAccount:
             self.aws.stack, self.aws.outputs = arbiter.deployed, arbiter.outputs
             self._prepare_for_join()
             nodes = self.run.web_client = SimulatedNodes(self)
+            self.client("ec2").meta.events.register(
+                "after-call.ec2.DescribeInstances", nodes.show_auto_assigned_ips
+            )
             self._exits.callback(nodes.cluster.tear_down)
             nodes.cluster.boot_all()
 
@@ -202,13 +232,13 @@ class EmulatedAccount:
         """Fake a reserved concurrency of 0, with which Lambda throttles every invocation."""
         if operation == "PutFunctionConcurrency":
             assert request["ReservedConcurrentExecutions"] == 0
-            self._throttled_functions.add(request["FunctionName"])
+            self.throttled_functions.add(request["FunctionName"])
         else:
-            self._throttled_functions.remove(request["FunctionName"])
+            self.throttled_functions.remove(request["FunctionName"])
         return {}
 
     def _invoke_unless_throttled(self, name: str, payload: bytes, **options: bool) -> Any:
-        if self.aws.functions.get(name).spec.name in self._throttled_functions:
+        if self.aws.functions.get(name).spec.name in self.throttled_functions:
             raise WireError("TooManyRequestsException", "Rate Exceeded.", 429)
         return self._invoke(name, payload, **options)
 
@@ -223,6 +253,10 @@ class EmulatedAccount:
 
     def _handle_cloudwatch(self, operation: str, request: Json) -> Json:
         """Fake a SEARCH expression with the metrics that the functions have really emitted."""
+        if operation == "DescribeAlarms":
+            alarms = self.aws.client("cloudwatch").describe_alarms(**request)["MetricAlarms"]
+            keys = ("StateValue", "StateReason")
+            return {"MetricAlarms": [{key: alarm[key] for key in keys} for alarm in alarms]}
         if operation == "GetDashboard":
             response = self.aws.client("cloudwatch").get_dashboard(**request)
             return {"DashboardBody": response["DashboardBody"]}

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from tests import ROOT
 from tests.tools.acceptance.stubs import Json, ServiceError
+from tools.acceptance.errors import CheckFailedError
 from tools.acceptance.sam import Sam
 from tools.acceptance.stacks import RUN_TAG
 from tools.lab.emulator.cloud import AwsEmulator
@@ -33,6 +34,7 @@ class FakeCloudFormation:
         stacks: The existing stacks by name.
         buckets: The keys of the objects in each existing bucket.
         on_created: Called with the name of each new stack.
+        failing_stacks: The names of the stacks that fail after they have created their resources.
     """
 
     def __init__(self, aws: AwsEmulator, folder: Path) -> None:
@@ -40,6 +42,7 @@ class FakeCloudFormation:
         self.stacks: dict[str, StackRecord] = {}
         self.buckets: dict[str, set[str]] = {}
         self.on_created: Callable[[str], None] = lambda _name: None
+        self.failing_stacks: set[str] = set()
 
     def create(
         self, name: str, template: Path, parameters: Mapping[str, str], tags: list[Json]
@@ -56,7 +59,10 @@ class FakeCloudFormation:
             dynamodb = self._aws.client("dynamodb", "cloudformation")
             arn = dynamodb.describe_table(TableName=table.ref)["Table"]["TableArn"]
             dynamodb.tag_resource(ResourceArn=arn, Tags=tags)
-        self.on_created(name)
+        if name in self.failing_stacks:
+            self.stacks[name].status, self.stacks[name].outputs = "CREATE_FAILED", {}
+        else:
+            self.on_created(name)
 
     def handle_cloudformation(self, operation: str, request: Json) -> Json:
         name = request["StackName"]
@@ -148,3 +154,5 @@ class FakeSam(Sam):
         self.cloudformation.create(
             name, self.template, overrides, [{"Key": RUN_TAG, "Value": name}]
         )
+        if name in self.cloudformation.failing_stacks:
+            raise CheckFailedError("sam deploy failed")

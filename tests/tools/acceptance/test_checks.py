@@ -7,25 +7,14 @@ from unittest.mock import Mock
 
 import pytest
 
-from tests import ROOT
-from tools.acceptance import deployment, monitoring, permissions
+from tools.acceptance import addresses, deployment, monitoring, permissions
+from tools.acceptance.assumptions import describe_assumptions, read_assumptions
 from tools.acceptance.checks import CHECKS
 from tools.acceptance.errors import CheckFailedError
 from tools.acceptance.evidence import redact
 from tools.acceptance.failovers import evaluate_responses
 from tools.acceptance.timing import Timing
 from tools.acceptance.web_client import Response
-
-PAGE = ROOT / "docs/internals/aws-assumptions.md"
-
-
-def read_assumptions() -> list[dict[str, str]]:
-    """Return the rows of all tables of assumptions, as cells by column name."""
-    assumptions = []
-    for table in re.findall(r"(?m)^\| Assumption .*\n(?:\|.*\n)+", PAGE.read_text()):
-        header, _rule, *rows = (line.strip("| ").split(" | ") for line in table.splitlines())
-        assumptions += [dict(zip(header, row, strict=True)) for row in rows]
-    return assumptions
 
 
 def test_each_unverified_assumption_has_a_check_or_a_reason_why_it_has_none() -> None:
@@ -39,6 +28,11 @@ def test_page_names_exactly_the_checks_that_exist() -> None:
     cells = [row["Check"] for row in read_assumptions() if "Check" in row]
     named = {name for cell in cells for name in cell.split(", ")}
     assert named == {f"`{check.id}`" for check in CHECKS}
+
+
+def test_each_check_has_an_assumption_with_a_workaround() -> None:
+    for check in CHECKS:
+        assert re.fullmatch(r"Workaround: \w.+", describe_assumptions(check.id)[-1])
 
 
 def test_each_check_needs_only_an_earlier_check() -> None:
@@ -107,3 +101,18 @@ def test_empty_queue_fails_the_arbiters_events() -> None:
     run.client().receive_message.return_value = {}
     with pytest.raises(CheckFailedError):
         monitoring.check_arbiter_events(run)
+
+
+def test_addresses_that_ec2_shows_late_do_not_count_as_the_new_public_ip() -> None:
+    run = Mock(timing=Timing(poll_seconds=0), get_public_address=lambda: "203.0.113.1")
+    run.get_instances.return_value = {"n1": "i-1", "n2": "i-2"}
+    run.describe_elastic_ip.return_value = {"AllocationId": "eipalloc-1", "InstanceId": "i-2"}
+    shown = ["192.0.2.1", "192.0.2.1", "203.0.113.1", "", "192.0.2.2"]
+    run.client().describe_instances.side_effect = [
+        {"Reservations": [{"Instances": [{"PublicIpAddress": each} if each else {}]}]}
+        for each in shown
+    ]
+    addresses.measure_new_public_ip(run)
+    assert run.client().describe_instances.call_count == len(shown)
+    moves = run.client().associate_address.call_args_list
+    assert [move.kwargs["InstanceId"] for move in moves] == ["i-1", "i-2"]

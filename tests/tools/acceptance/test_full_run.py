@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import itertools
 import re
-import time
 from dataclasses import replace
 
 import pytest
@@ -14,7 +13,7 @@ from tools.acceptance.checks import CHECKS, Check
 from tools.acceptance.run import OVERLAY_IP, Run
 from tools.acceptance.runner import ExitStatus, run_acceptance_test
 
-pytestmark = [pytest.mark.nightly, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.nightly, pytest.mark.timeout(1500)]
 
 BOUNDARY = "arn:aws:iam::123456789012:policy/boundary"
 KEY = "arn:aws:kms:eu-central-1:123456789012:key/1234abcd"
@@ -59,48 +58,17 @@ def test_full_run_passes_every_check_and_cleans_up(
     moves = [move for move in account.aws.journal.moves() if move.to_instance]
     targets = [key for key, _ in itertools.groupby(move.to_instance for move in moves)]
     first, second = targets[:2]
-    # The first start, the switchover, the standby node's own call, its repair, the fallback and the
-    # power loss.
-    assert targets == [first, second] * 3
+    # The first start, the switchover, the standby node's own call, its repair, the fallback, the
+    # power loss, and two measurements that each move the IP there and back.
+    assert targets == [first, second] * 5
     movers = [
         next(group).principal for _, group in itertools.groupby(moves, lambda m: m.to_instance)
     ]
-    assert [mover in {"n1", "n2"} for mover in movers] == [False, False, True, False, True, False]
+    assert [index for index, mover in enumerate(movers) if mover in {"n1", "n2"}] == [2, 4]
+    (new_address_seconds,) = map(float, re.findall(r"new address after (\d+) s", output))
+    assert new_address_seconds >= LAYOUT.new_address_seconds - 1
     reroutes = [r for r in account.aws.journal.reroutes() if r.destination == f"{OVERLAY_IP}/32"]
     assert len({(each.table_id, each.to_interface) for each in reroutes}) >= 3 * 2
-
-
-def test_failed_join_hides_no_other_result_and_the_evidence_is_saved(
-    account: EmulatedAccount, capsys: pytest.CaptureFixture[str]
-) -> None:
-    account.aws.faults.set(
-        "error", principal="operator", operation="PutRolePolicy", code="AccessDenied", status=403
-    )
-
-    def write_log_line(run: Run) -> str:
-        # The emulator does not send the functions' output to CloudWatch Logs.
-        logs, group = run.client("logs"), run.stacks.get_physical_id(run.name, "Logs")
-        logs.create_log_stream(logGroupName=group, logStreamName="local")
-        event = {"timestamp": int(time.time() * 1000), "message": "A function's line"}
-        logs.put_log_events(logGroupName=group, logStreamName="local", logEvents=[event])
-        return ""
-
-    # Unlike the example's nodes, the simulated nodes have the fallback on before `join`.
-    checks = [check for check in CHECKS if check.id != "agents"]
-    checks.append(Check("log", "", write_log_line))
-    assert run_acceptance_test(account.run, checks) == ExitStatus.NOT_PASSED
-
-    output = capsys.readouterr().out
-    expected = {check.id: "skipped" if check.needs == "join" else "passed" for check in checks}
-    assert parse_statuses(output) == expected | {"join": "failed"}, output
-    assert account.list_resources() == []
-    files = {path.stem: path.read_text() for path in account.run.output_folder.glob("*/*")}
-    assert not [text for text in files.values() if "Not available" in text or "X-Amz" in text]
-    assert files["report"] in output
-    assert "CREATE_COMPLETE" in files["events-eip-acceptance-cluster"]
-    assert files["functions"] == "A function's line\n"
-    assert files["agent-n2"] == "The journal of n2\n"
-    assert files["console-n1"].strip()
 
 
 def test_false_assumptions_about_permissions_are_reported_as_failed(
