@@ -104,6 +104,7 @@ def real_cluster(
     layout: Layout = LAYOUTS["dual-stack"],
     node_class: type[Node] = Node,
     transport: str = "knet",
+    source: Path = ROOT,
 ) -> Iterator[Environment]:
     """Start the AWS emulator and a cluster that has no agents and no resources yet.
 
@@ -120,6 +121,7 @@ def real_cluster(
         layout: How the nodes reach AWS.
         node_class: The kind of machine.
         transport: Corosync's transport.
+        source: The checkout from which the stack is deployed.
     """
     worlds: list[World] = []
 
@@ -146,7 +148,7 @@ def real_cluster(
     )
     work_dir = sandbox.STATE / "aws"
     parameters = {"EnableOverlayIps": "true"} if overlays else {}
-    template = ROOT / "template.yaml"
+    template = source / "template.yaml"
     with AwsEmulator(template, work_dir=work_dir, bind=AWS_ADDRESS, parameters=parameters) as aws:
         nodes = list(cluster.nodes)
         worlds.append(

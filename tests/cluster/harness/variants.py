@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
+from tests import ROOT
 from tests.cluster.harness import IP_RESOURCE
 from tests.cluster.harness.client import Client
 from tests.cluster.harness.client_network import ClientNetwork
@@ -266,8 +267,10 @@ def find_missing_packages(*variants: Variant) -> list[str]:
 
 
 @contextlib.contextmanager
-def start_cluster(case: Case) -> Iterator[Cluster]:
+def start_cluster(case: Case, source: Path = ROOT) -> Iterator[Cluster]:
     """Start a case's cluster with its service and client, and wait until it is ready.
+
+    The stack is deployed from the checkout `source`.
 
     Raises:
         ClusterError: A step failed.
@@ -289,6 +292,7 @@ def start_cluster(case: Case) -> Iterator[Cluster]:
             tables=variant.size,
             node_class=HardenedNode if variant.has_systemd else Node,
             transport=variant.transport,
+            source=source,
         ) as environment,
         contextlib.closing(ClientNetwork(environment)) as network,
         contextlib.ExitStack() as cleanup,

@@ -44,9 +44,10 @@ class Stack:
         self.resources: dict[str, Resource] = {}
         self.outputs: dict[str, str] = {}
         self._translation, self.parameters = translation, translation.parameters
-        self.template = translation.template
+        self.template, self.code = translation.template, translation.code
         self._context = context
         self._former: Mapping[str, Resource] = former.resources if former else {}
+        self._former_code = former.code if former else {}
         self._in_progress: list[str] = []
         self._pseudo = {
             "AWS::AccountId": context.account_id,
@@ -159,7 +160,9 @@ class Stack:
     def _update_existing(self, request: ResourceRequest) -> Resource | None:
         """Update a resource that the former stack contains. Return None if the resource is new."""
         existing = self._former.get(request.logical_id)
-        if existing is None or existing.properties == request.properties:
+        # On AWS, new code has a new S3 key. Here, it has a new folder, which is not a property.
+        has_new_code = request.type == "AWS::Lambda::Function" and self.code != self._former_code
+        if existing is None or (existing.properties == request.properties and not has_new_code):
             return existing
         if request.type in UPDATERS:
             UPDATERS[request.type](request)
@@ -183,14 +186,14 @@ class Stack:
         }
         layers = []
         for arn in properties.get("Layers", []):
-            code = self._translation.code.get(keys.get(arn, ""))
+            code = self.code.get(keys.get(arn, ""))
             if code is None:
                 raise TemplateError(f"layer {arn} is not defined by this template")
             if code.path is None:
                 self._context.log(f"layer {keys[arn]} is not built; using installed packages")
             else:
                 layers.append(code.path)
-        code = self._translation.code[properties["Code"]["S3Key"]]
+        code = self.code[properties["Code"]["S3Key"]]
         if code.path is None:
             raise TemplateError(f"{properties['Code']['S3Key']} has no folder to run from")
         return code.path, tuple(layers)

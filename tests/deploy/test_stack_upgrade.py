@@ -1,0 +1,58 @@
+"""The documented upgrade and rollback of a stack of the previous release, on MiniStack."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+from typing import Any
+
+import pytest
+from eip_arbiter import __version__
+from eip_arbiter.aws.dynamodb import DynamoDbStore
+
+from tests.deploy.emulator import Emulator, remove_unsupported_alarms, start_ministack
+from tests.deploy.releases import export_previous_release
+from tests.deploy.test_deploy import NAME, call_api, check
+from tests.docs.pages import read_blocks, split_commands
+from tests.support.builders import address, node
+from tools.source_tree import copy_project
+
+pytestmark = [pytest.mark.nightly, pytest.mark.timeout(900)]
+
+
+def deploy(aws: Emulator, checkout: Path) -> None:
+    """Run the documented command in a checkout, and confirm the change set."""
+    (block,) = read_blocks("operations.md", "Upgrade")
+    check(aws.run(split_commands(block.text)[0], checkout, "y\n"))
+
+
+def list_lasting_resources(aws: Emulator) -> dict[str, Any]:
+    """Return the resources that an update must not replace, which are all but the layers."""
+    resources = aws.list_resources(NAME).items()
+    return {name: each for name, each in resources if each[0] != "AWS::Lambda::LayerVersion"}
+
+
+def test_stack_is_upgraded_and_rolled_back_without_replacing_a_resource(tmp_path: Path) -> None:
+    previous = export_previous_release(tmp_path / "previous")
+    current = copy_project(tmp_path / "current")
+    for checkout in (previous, current):
+        remove_unsupported_alarms(checkout / "template.yaml")
+    with start_ministack(tmp_path) as aws:
+        check(aws.run("sam build && sam deploy --guided", previous, "\n" * 16 + "y\n"))
+        shutil.copy(previous / "samconfig.toml", current)  # The user's clone keeps this file.
+        store = DynamoDbStore(aws.client("dynamodb"), aws.get_outputs(NAME)["TableName"])
+        store.register("web", node(1, None), (address(),))
+        assert call_api(aws, NAME, action="silence", cluster="web", minutes=60)["outcome"] == "ok"
+        resources, outputs = list_lasting_resources(aws), aws.get_outputs(NAME)
+        history = call_api(aws, NAME, action="history", cluster="web")["entries"]
+        assert history
+        assert {"Table", "Bus"} <= resources.keys()
+
+        for checkout in (current, previous):
+            deploy(aws, checkout)
+            assert aws.describe_stack(NAME)["StackStatus"] == "UPDATE_COMPLETE"
+            assert (list_lasting_resources(aws), aws.get_outputs(NAME)) == (resources, outputs)
+            entries = call_api(aws, NAME, action="history", cluster="web")["entries"]
+            assert all(entry in entries for entry in history)
+            doctor = call_api(aws, NAME, action="doctor", cluster="web")
+            assert (__version__ in str(doctor)) == (checkout == current), doctor
