@@ -29,6 +29,7 @@ NAVIGATION = {
         "docs/reference/cli",
         "docs/reference/configuration",
         "docs/reference/api-and-metrics",
+        "events/invoke/README",
         "roles/eip_agent/README",
         "examples/terraform/cluster/README",
         "examples/terraform/control-plane/README",

@@ -121,21 +121,15 @@ def test_tutorial_works_without_a_change_of_the_network(cluster: Cluster) -> Non
 
 @scenario("fenced-web")
 def test_readme_shows_real_output(cluster: Cluster) -> None:
-    with_aws_errors, without_fencing = read_blocks("../README.md", "Why use it")
+    when_ok, without_fencing = read_blocks("../README.md", "Why use it")
     terminal = open_terminal(cluster)
-
-    for node in cluster.world.nodes.values():
-        cluster.aws.faults.set("error", principal=node.principal, code="ExpiredToken", status=403)
-    cluster.observe(60)
-    first_output = terminal.run_on_node("n1", f"! {get_command(with_aws_errors)}")
-    cluster.restore_aws()
-    cluster.wait_until_ready()
+    first_output = terminal.run_on_workstation(get_command(when_ok))
 
     cluster.run("pcs stonith disable fence")
     cluster.wait(lambda: "could not fence" in str(cluster.read_status()), "the status warns")
-    second_output = terminal.run_on_workstation(f"! {get_command(without_fencing)}")
+    second_output = terminal.run_on_workstation(f"! {get_command(when_ok)}")
 
-    assert list_missing_lines(with_aws_errors, first_output) == []
+    assert list_missing_lines(when_ok, first_output) == []
     assert list_missing_lines(without_fencing, second_output) == []
 
 

@@ -151,6 +151,13 @@ def test_readme_shows_the_downtime_of_nginx() -> None:
     assert "|Power loss|10.0 s|7.0 s|EIP Arbiter|" in readme
 
 
+@pytest.mark.parametrize(("seconds", "is_shown"), [(5, False), (10, True), (15, True)])
+def test_summary_omits_a_rare_event_only_if_arbiter_is_better(seconds: int, is_shown: bool) -> None:
+    data = {"lambda-outage": {"awseip": build_runs(10), "EIP Arbiter": build_runs(seconds)}}
+    table = downtime_tables.render_summary({"nginx": {"data": data}}, "nginx")
+    assert ("Lambda" in table) == is_shown
+
+
 def test_arbiter_is_compared_with_the_better_configuration_of_awseip() -> None:
     untuned = {"awseip": build_runs(110), "EIP Arbiter": build_runs(0)}
     results = build_results(untuned)

@@ -34,12 +34,21 @@ CASES = {
     "slow-dynamodb": "Power loss while DynamoDB is slow",
 }
 """The label of each event whose downtime is measured."""
+_COMMON_CASES = ("manual-move", "partition", "switchover", "power-loss")
 
 
 def render_summary(results: Mapping[str, Any], service: str) -> str:
-    """Return one service's table, with the median downtime and the most writes lost."""
+    """Return one service's short table, with the median downtime and the most writes lost.
+
+    The table has the common events, and every event in which EIP Arbiter is not better.
+    """
     titles, cases = _list_cases(results, service)
-    rows = [[label, *map(_format_summary, cells), _name_winner(cells)] for label, cells in cases]
+    common_labels = {CASES[name] for name in _COMMON_CASES}
+    rows = [
+        [label, *map(_format_summary, cells), _name_winner(cells)]
+        for label, cells in cases
+        if label in common_labels or _name_winner(cells) != ARBITER
+    ]
     titles = [title.replace("awseip", "`awseip`") for title in titles]
     return render_table(["Event", *titles, "Less downtime"], rows) if rows else ""
 

@@ -11,6 +11,7 @@ from tests.support.cluster_driver import Cluster
 from tools.lab.mailbox import Mailbox
 
 PAGE = ROOT / "docs/reference/api-and-metrics.md"
+EXAMPLES = ROOT / "events/invoke/README.md"
 
 
 def normalize(value: Any, name: str = "") -> Any:
@@ -24,7 +25,7 @@ def normalize(value: Any, name: str = "") -> Any:
 
 
 def test_documented_responses_match_the_actual_responses(cluster: Cluster) -> None:
-    blocks = re.findall(r"```json\n(.*?)```", PAGE.read_text(), re.DOTALL)
+    blocks = re.findall(r"```json\n(.*?)```", EXAMPLES.read_text(), re.DOTALL)
     documents = [json.loads(block) for block in blocks]
     requests, expected_responses = documents[::2], documents[1::2]
     assert len(requests) == len(expected_responses) >= 7
