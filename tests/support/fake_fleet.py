@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from eip_agent import __version__
 from eip_arbiter.dashboard.pages import Dashboard
 from eip_arbiter.health.checker import ClusterRecord, HealthChecker
 from eip_arbiter.health.models import CheckResult
@@ -101,7 +102,7 @@ def build_cluster(
 
 
 def _with_zone_and_version(node: Node) -> Node:
-    report = replace(node.report, agent_version="0.5.0") if node.report else None
+    report = replace(node.report, agent_version=__version__) if node.report else None
     return replace(node, zone=node.zone or ZONES.get(node.instance_id, ""), report=report)
 
 

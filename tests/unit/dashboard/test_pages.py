@@ -10,6 +10,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+from eip_agent import __version__
 from eip_arbiter.dashboard.components import STYLE
 from eip_arbiter.dashboard.pages import MAX_OVERVIEW_CLUSTERS
 from eip_arbiter.health.checker import ClusterRecord
@@ -356,8 +357,8 @@ def test_node_table_shows_role_zone_and_agent_version(
     record = build_cluster("web", active_node(**first), standby_node(**second))
     _address, *nodes = rows(page(build_fleet(record)))
     assert [node[:2] + node[5:] for node in nodes] == [
-        ["n1", roles[0], "eu-central-1a", N1, "0.5.0"],
-        ["n2", roles[1], "eu-central-1b", N2, "0.5.0"],
+        ["n1", roles[0], "eu-central-1a", N1, __version__],
+        ["n2", roles[1], "eu-central-1b", N2, __version__],
     ]
 
 
