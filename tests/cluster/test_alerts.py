@@ -267,7 +267,8 @@ def test_switchover_that_moves_a_second_ip_is_not_down(cluster: Cluster) -> None
     """The second service is still stopping long after the request has ended."""
     assert cluster.world.holder("eip2") == cluster.standby
     cluster.get_service(SlowService).set_delay(cluster.standby, "stop", 50, "app2")
-    assert cluster.request_move().returncode == 0
+    # Without a timeout, the CLI waits for a healthy cluster, which can outlast the stop.
+    assert cluster.request_move("--timeout=35").returncode == 0
     assert cluster.world.holder("eip2") == cluster.standby
     assert cluster.read_status()["state"] == "at_risk"
     while cluster.world.holder("eip2") != cluster.active:

@@ -39,7 +39,7 @@ def turn_off(attribute: str, account: EmulatedAccount) -> Any:
 
 @contextlib.contextmanager
 def fail_calls(
-    account: EmulatedAccount, code: str = "AccessDenied", **scope: str
+    account: EmulatedAccount, code: str = "AccessDenied", **scope: Any
 ) -> Iterator[None]:
     fault = account.aws.faults.set("error", code=code, status=403, **scope)
     try:
