@@ -112,17 +112,18 @@ def fail_over(cluster: Cluster) -> None:
         cluster.power_off(node)
         cluster.wait_until_served(cluster.standby)
         cluster.rejoin()
+        cluster.start_agent(node)  # The node has no systemd that would do this.
     cluster.wait_until_ready()
     assert cluster.standby == node
 
 
 # n1 gets the new agent first, so the failover between the versions has one direction in each case.
-@scenario("hardened", migrates_from="awseip", downtime_seconds=30, moves=2, restarts=2)
+@scenario("hardened", migrates_from="awseip", downtime_seconds=20, moves=2, restarts=2)
 @scenario(
     "fenced-web",
     migrates_from="awseip",
     active_node="n2",
-    downtime_seconds=140,
+    downtime_seconds=95,
     moves=2,
     restarts=2,
     fenced_nodes=2,
