@@ -28,8 +28,8 @@ _S3_CONFIG = Config(
     s3={"addressing_style": "virtual", "us_east_1_regional_endpoint": "regional"},
 )
 """The global endpoint of a new bucket redirects for hours, and nodes do not follow redirects."""
-_SESSION_SECONDS = 90 * 60
-"""How long the credentials must stay valid. This is twice the expected duration of a run."""
+_SESSION_SECONDS = 105 * 60
+"""How long the credentials must stay valid. This is the longest duration in the plan."""
 
 
 def parse_arguments(argv: Sequence[str] | None = None) -> argparse.Namespace:

@@ -39,6 +39,7 @@ def measure_new_public_ip(run: Run) -> str:
 
 def _list_instances_with_owner_first(run: Run) -> list[str]:
     """Return the nodes' instance IDs. The first has the Elastic IP, if any node has it."""
+    time.sleep(run.timing.settle_seconds)  # EC2 can still show the owner before the last move.
     owner = run.describe_elastic_ip().get("InstanceId")
     return sorted(run.get_instances().values(), key=lambda instance: instance != owner)
 

@@ -43,8 +43,12 @@ CHECKS = (
         needs="arbiter_stack",
     ),
     Check("boot", "Both nodes boot", deployment.wait_for_boot, needs="cluster_stack"),
+    # A node whose reports are denied cannot finish its boot, and only this check shows the reason.
     Check(
-        "own_report", "A node may send its own report", permissions.check_own_report, needs="boot"
+        "own_report",
+        "A node may send its own report",
+        permissions.check_own_report,
+        needs="cluster_stack",
     ),
     Check(
         "dual_stack",

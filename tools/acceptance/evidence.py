@@ -18,11 +18,14 @@ _PRESIGNED_URL_PARAMETER = re.compile(
     r"(?i)(X-Amz-(?:Credential|Security-Token|Signature)=)[^&\s]+"
 )
 _ACCESS_KEY_ID = re.compile(r"\bA[KS]IA[A-Z0-9]{16}\b")
+# The name of a user or a role session is often an email address. A node's is its instance ID.
+_CALLER_NAME = re.compile(r"(:assumed-role/[\w+=,.@-]+/|:user/)(?!i-[0-9a-f]+\b)[\w+=,.@/-]+")
 
 
 def redact(run: Run, text: str) -> str:
     """Remove the credentials in a text, and the values that identify the user."""
     text = _ACCESS_KEY_ID.sub("ACCESS-KEY-ID", _PRESIGNED_URL_PARAMETER.sub(r"\1REMOVED", text))
+    text = _CALLER_NAME.sub(r"\1USER", text)
     private = {run.account: "ACCOUNT", run.client_ip: "CLIENT-ADDRESS", f"{Path.home()}/": "~/"}
     for value, placeholder in private.items():
         text = text.replace(value, placeholder) if value else text

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import time
 from unittest.mock import Mock
 
 import pytest
@@ -46,6 +47,20 @@ def test_evidence_has_no_credentials() -> None:
     text = redact(run, f"curl https://bucket/a?{query} failed for ASIAABCDEFGHIJKLMNOP")
     assert not re.search("secret|ASIA", text)
     assert text.endswith(" failed for ACCESS-KEY-ID")
+
+
+@pytest.mark.parametrize(
+    ("caller", "shown"),
+    [
+        ("assumed-role/Admin/alice@example.com", "assumed-role/Admin/USER"),
+        ("user/team/alice", "user/USER"),
+        ("assumed-role/Node/i-0123456789abcdef0", "assumed-role/Node/i-0123456789abcdef0"),
+    ],
+)
+def test_evidence_names_a_node_but_no_person(caller: str, shown: str) -> None:
+    run = Mock(account="123456789012", client_ip="")
+    text = redact(run, f"arn:aws:sts::123456789012:{caller} is not authorized")
+    assert text == f"arn:aws:sts::ACCOUNT:{shown} is not authorized"
 
 
 def test_downtime_is_the_longest_gap_even_if_the_new_node_has_already_responded() -> None:
@@ -104,7 +119,8 @@ def test_empty_queue_fails_the_arbiters_events() -> None:
 
 
 def test_addresses_that_ec2_shows_late_do_not_count_as_the_new_public_ip() -> None:
-    run = Mock(timing=Timing(poll_seconds=0), get_public_address=lambda: "203.0.113.1")
+    run = Mock(timing=Timing(poll_seconds=0, settle_seconds=0))
+    run.get_public_address.return_value = "203.0.113.1"
     run.get_instances.return_value = {"n1": "i-1", "n2": "i-2"}
     run.describe_elastic_ip.return_value = {"AllocationId": "eipalloc-1", "InstanceId": "i-2"}
     shown = ["192.0.2.1", "192.0.2.1", "203.0.113.1", "", "192.0.2.2"]
@@ -116,3 +132,14 @@ def test_addresses_that_ec2_shows_late_do_not_count_as_the_new_public_ip() -> No
     assert run.client().describe_instances.call_count == len(shown)
     moves = run.client().associate_address.call_args_list
     assert [move.kwargs["InstanceId"] for move in moves] == ["i-1", "i-2"]
+
+
+def test_measurement_returns_the_ip_to_its_owner_although_ec2_shows_the_last_move_late() -> None:
+    run, started_at = Mock(timing=Timing(settle_seconds=0.2)), time.monotonic()
+    run.get_instances.return_value = {"n1": "i-1", "n2": "i-2"}
+    run.describe_elastic_ip = lambda: {
+        "AllocationId": "eipalloc-1",
+        "InstanceId": "i-1" if time.monotonic() - started_at < 0.2 else "i-2",
+    }
+    addresses.measure_association(run)
+    assert run.client().associate_address.call_args.kwargs["InstanceId"] == "i-2"
