@@ -54,8 +54,9 @@ def check_subscriptions(sns: Any, settings: Settings) -> list[ApiWarning]:
 
 def _advise_subscribing(address: str, settings: Settings, protocol: str = "email") -> str:
     return (
-        "Request a confirmation email, which needs sns:Subscribe. Then pass the token in its link "
-        "to `aws sns confirm-subscription --authenticate-on-unsubscribe true`. "
+        "Request a confirmation email, and pass the token in its link to "
+        "`aws sns confirm-subscription --authenticate-on-unsubscribe true`. "
+        "You need sns:Subscribe and sns:ConfirmSubscription. "
         f"Run: aws sns subscribe --topic-arn {settings.topic_arn} --region {settings.region} "
         f"--protocol {protocol} --notification-endpoint={shlex.quote(address)}"
     )
