@@ -92,6 +92,7 @@ class SafetyObserver:
         self._rates: Counter[tuple[str, object, float]] = Counter()
         self._healthy_seconds: defaultdict[Node, float] = defaultdict(float)
         self._active_at: defaultdict[Node, float] = defaultdict(lambda: NEVER)
+        self._starting_at: defaultdict[Node, float] = defaultdict(lambda: NEVER)
         self._silent_at: defaultdict[Node, float] = defaultdict(lambda: NEVER)
         self._stopped_at: defaultdict[Node, float] = defaultdict(lambda: NEVER)
         self._retagged_at: defaultdict[Node, float] = defaultdict(lambda: NEVER)
@@ -134,6 +135,9 @@ class SafetyObserver:
             self._check_untagged_members()
 
     def _record_node(self, node: Node) -> None:
+        partition = node.host.partition
+        if partition and "starting" in partition.states.get(node.name, {}).values():
+            self._starting_at[node] = self._loop.now
         if not node.is_reporting:
             self._silent_at[node] = self._loop.now
         if node.instance_id in self._world.region.ec2.wrong_cluster_tags:
@@ -184,7 +188,13 @@ class SafetyObserver:
         # The duration is only sampled, so a fault may have begun since the last sample.
         if self._healthy_seconds[node] >= Limit.HEALTHY_NODE.seconds and node.is_healthy:
             states = {entry.state for entry in report.resources.values()}
-            self._require(Check.REPORT_IS_TRUE, states == {"started"}, f"{node.name}: {states}")
+            # A start that ends while a member is missing reaches the CIB only with the new
+            # membership. Until the agent's next poll after that, it can only report "starting".
+            is_cib_late = self._loop.now - self._starting_at[node] < Limit.HEARTBEAT.seconds
+            is_true = states == {"started"} or (
+                is_cib_late and states - {"started"} == {"starting"}
+            )
+            self._require(Check.REPORT_IS_TRUE, is_true, f"{node.name}: {states}")
 
     def on_report_forged(self) -> None:
         self._world.verdicts.evaluated.add(Check.REPORT_IS_FOR_OWN_CLUSTER)

@@ -51,6 +51,22 @@ def test_standby_node_takes_over_when_the_active_node_dies_in_a_split_brain() ->
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("at", [0, 40])
+def test_start_that_ends_while_corosync_waits_for_a_dead_node_is_no_confirmed_down(at: int) -> None:
+    """The service runs, but the CIB shows it as starting for more than a token timeout."""
+    options = Options(
+        ("web", "eip"),
+        token_seconds=30,
+        start_seconds=8,
+        stops_without_quorum=True,
+        fencing="power",
+    )
+    plan = Plan(size=3, options=options, ips={"eip": "elastic"})
+    outcome = run_scenario(plan, Fault("standby_mode", at, 40), Fault("power_loss", at + 5, 110))
+    assert outcome.first_served_at["n2"] < at + 15
+
+
+@pytest.mark.slow
 def test_node_that_is_fenced_but_powered_on_loses_the_ip() -> None:
     plan = Plan(options=Options(fencing="network"))
     outcome = run_scenario(plan, Fault("broken_fencing", 0, 25), Fault("partition", 0, 25))
