@@ -41,6 +41,7 @@ class Limit(Enum):
     RIVAL = 120, "how long a node that was serving in another partition keeps the IP"
     MERGE = 15, "how long that node may still keep the IP after it has become reachable"
     FALLBACK_TAKEOVER = 10, "how long clients may wait for the IP while the arbiter is down"
+    CLONE_FALLBACK_TAKEOVER = 16, "the same for a clone, if the node had not noticed the outage yet"
     SAVED_MOVE = 5, "a node has saved its own move this soon, so that a reboot cannot lose it"
 
     # Deadlines for a single fault.
