@@ -78,7 +78,7 @@ def test_join_can_be_rerun_after_being_killed_at_any_step(run: Run, mixed: Clust
         ec2(mixed).modify_network_interface_attribute(
             **n2_interface, SourceDestCheck={"Value": True}
         )
-    assert number == 17, "3 requests, policy, 6 tags, source/dest. check, 3 S3 calls, 2 commands"
+    assert number == 16, "2 requests, policy, 6 tags, source/dest. check, 3 S3 calls, 2 commands"
     assert list_moves(aws, since) == []
 
 
