@@ -31,8 +31,9 @@ def test_documented_responses_match_the_actual_responses(cluster: Cluster) -> No
     assert len(requests) == len(expected_responses) >= 7
     Mailbox(cluster.aws)  # `doctor` warns about a topic without a subscription.
     cluster.settle_on_n1()
-    cluster.send(cluster.runs("n1", for_ms=0))
-    cluster.send(cluster.stands_by("n2"))
+    # The reports must stay valid during the functions' cold starts on a busy machine.
+    cluster.send(cluster.runs("n1", for_ms=0, next_report_within_ms=30_000))
+    cluster.send(cluster.stands_by("n2", next_report_within_ms=30_000))
     cluster.aws.invoke("Reconciler", {})
     for request, expected in zip(requests, expected_responses, strict=True):
         action = request["action"]
