@@ -238,7 +238,15 @@ def _compare_manual_move(
     expected = begin(case.stock)
     assume(expected.has_moved_from(case.stock))
     moved = begin(case.ours)
-    expect(moved.has_moved_from(case.stock), "the service does not move, or a resource stops")
+    # Setup's stickiness can break a tie between two standby nodes the other way. In either cluster,
+    # Pacemaker chooses that node without regard to a resource that has critical=false.
+    ignored = [
+        name
+        for name, setting in select(case.facts, "meta")
+        if setting == "critical=false" and moved.server != expected.server
+    ]
+    has_moved = moved.has_moved_from(case.stock, except_for=ignored)
+    expect(has_moved, "the service does not move, or a resource stops")
     ended = end(product.record_holders(moved) if do_agents_react else moved)
     # The service may stay although the stock cluster moves it again, because of setup's stickiness.
     if ended.server != moved.server:

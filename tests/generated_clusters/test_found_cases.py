@@ -10,6 +10,7 @@ from tests.generated_clusters.properties import (
     check_disabled_service,
     check_no_false_outage,
     check_outage,
+    check_standby_mode,
     check_switchover,
 )
 from tests.generated_clusters.runs import check_cluster
@@ -85,6 +86,23 @@ CASES: dict[str, tuple[Property, Facts]] = {
             "colocate ip app-clone:Promoted 2000",
             "locate IP n2 50",
             "locate license-clone n1 INFINITY",
+        ),
+    ),
+    # The cluster with `awseip` also stops the exporter if that is banned from n2 instead.
+    "stickiness breaks a tie in favor of a node that cannot run an optional resource": (
+        check_standby_mode,
+        (
+            "promotable app",
+            "primitive ip",
+            "colocate ip app-clone:Promoted 2000",
+            "primitive batch",
+            "colocate batch IP -INFINITY",
+            "primitive exporter",
+            "meta exporter critical=false",
+            "colocate exporter APP INFINITY",
+            "node n3",
+            "locate exporter n3 -INFINITY",
+            "then standby",
         ),
     ),
 }
