@@ -30,7 +30,7 @@ The arbiter's stack is deployed on an AWS emulator, and no node has the agent ye
 
 In a second terminal, open a shell on the workstation:
 
-    sudo nsenter --target {pid} --mount --net --pid {workstation_shell}
+    sudo nsenter --target {pid} --mount --net --pid --root {workstation_shell}
 
 That shell has `eip-arbiter`, `aws`, and these commands:
 

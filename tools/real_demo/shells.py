@@ -35,7 +35,7 @@ _NODE_SHELL = f"""#!/bin/sh
 pid=$(node-pid "$1") || {{ echo "$pid" >&2; exit 1; }}
 shift
 [ $# = 0 ] || set -- -c "$*"
-exec nsenter --target "$pid" --mount --uts --ipc --net --pid env -i --chdir=/var/tmp \\
+exec nsenter --target "$pid" --mount --uts --ipc --net --pid --root env -i --chdir=/var/tmp \\
     TERM="$TERM" PATH={PATH} LANG=C.UTF-8 HOME=/var/tmp PS1='root@\\h# ' bash --norc "$@"
 """
 _FAKE_SUDO = '#!/bin/sh\n# The shell already runs as root.\nexec env "$@"\n'
