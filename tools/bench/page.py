@@ -184,7 +184,7 @@ def render_result(name: str, results: Mapping[str, Any]) -> str:
         table = downtime_tables.render_details(results, name)
     else:
         table = _render_footprint(result["data"])
-    return table and f"Measured on {result['date']} ({result['machine']}).\n\n{table}"
+    return table and f"Last measured on {result['date']} ({result['machine']}).\n\n{table}"
 
 
 def _render_footprint(data: Mapping[str, Any]) -> str:
