@@ -13,7 +13,11 @@ import pytest
 from tests.cluster.harness.cluster import Cluster
 from tests.cluster.harness.faults import INJECTORS
 from tests.cluster.harness.scenario import ONE_FENCED_MOVE, ONE_MOVE, scenario
-from tests.cluster.test_partitions import merge, partition_until_cluster_reacts
+from tests.cluster.test_partitions import (
+    merge,
+    merge_without_late_attributes,
+    partition_until_cluster_reacts,
+)
 from tools.lab.deployment import CLUSTER_ID
 from tools.lab.mailbox import Mailbox
 
@@ -269,7 +273,7 @@ def test_arbiter_adopts_move_during_partition(cluster: Cluster, aws_service: str
     partition_during_outage(cluster, aws_service)
     expect_adoption(cluster, cluster.standby)
     with cluster.expect_no_gap():
-        merge(cluster)
+        merge_without_late_attributes(cluster)
 
 
 @scenario("three-nodes", has_control=True, downtime_seconds=35, **ONE_MOVE)

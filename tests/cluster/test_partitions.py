@@ -20,6 +20,8 @@ PARTITION_SECONDS = 25
 SHORT_PARTITION_SECONDS = 8
 # After this long without DynamoDB, an agent no longer regards its copy of the state as current.
 STALE_STATE_SECONDS = 12
+# The nodes exchange these attributes in a merge. Pacemaker itself sets the first one.
+NODE_ATTRIBUTES = ("#feature-set", "eip-arbiter-instance")
 
 
 def partition_until_cluster_reacts(cluster: Cluster) -> None:
@@ -41,15 +43,32 @@ def merge(cluster: Cluster, dc: str = "") -> None:
     assert dc in ("", view.dc), "The other node has won the election"
 
 
+def merge_without_late_attributes(cluster: Cluster) -> None:
+    """Merge a cluster whose client must notice nothing, even if it has ordered resources.
+
+    Node attributes sometimes arrive just after the merge's transition has begun, and abort it.
+    Pacemaker then restarts a resource that is ordered after another, which is an accepted limit.
+    `SlowService` starts after the IP's resource, so its transition must wait for the attributes.
+    """
+    if isinstance(cluster.service, SlowService):
+        with cluster.pacemaker.pause_scheduler():
+            cluster.rejoin()
+            cluster.wait(
+                lambda: all(map(cluster.pacemaker.is_set_on_all_nodes, NODE_ATTRIBUTES)),
+                "the nodes have exchanged their attributes",
+            )
+        cluster.observe()
+    else:
+        merge(cluster)
+
+
 @scenario("web", has_control=True, has_tuned_control=True, active_node="n2", restarts=1)
-@scenario("reference", "defaults", "two-ips", active_node="n2", restarts=1)
-# If node attributes arrive late and abort the merge, Pacemaker restarts the ordered application.
-@scenario("overlay", needs_idle_machine=True, active_node="n2", restarts=1)
+@scenario("reference", "defaults", "two-ips", "overlay", active_node="n2", restarts=1)
 @scenario("postgres", has_control=True, fenced_nodes=1)
 def test_client_notices_nothing_of_partition_and_merge(cluster: Cluster) -> None:
     partition_until_cluster_reacts(cluster)
     cluster.observe(PARTITION_SECONDS)
-    merge(cluster)
+    merge_without_late_attributes(cluster)
 
 
 @scenario("quorum-device", has_control=True, active_node="n2", downtime_seconds=30, **ONE_MOVE)

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 import signal
 import time
+from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path
 from xml.etree import ElementTree as ET
@@ -81,6 +83,25 @@ class Pacemaker:
                 raise ClusterError(f"Cannot make {node} win the next DC election")
             os.kill(pid, signal.SIGUSR2)
             os.sched_yield()
+
+    @contextlib.contextmanager
+    def pause_scheduler(self) -> Iterator[None]:
+        """Keep Pacemaker from starting a transition during a block of a few seconds."""
+        nodes = map(self._cluster.node, self._cluster.powered_nodes)
+        pids = [pid for node in nodes for pid in node.pids("pacemaker-sched")]
+        for pid in pids:
+            os.kill(pid, signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            for pid in pids:
+                os.kill(pid, signal.SIGCONT)
+
+    def is_set_on_all_nodes(self, attribute: str) -> bool:
+        """Return True if the CIB has a value of a transient attribute for each node."""
+        status = ET.fromstring(self.run("cibadmin --query --scope status"))  # noqa: S314
+        values = status.findall(f"node_state/transient_attributes/*/nvpair[@name='{attribute}']")
+        return len(values) == len(self._cluster.nodes)
 
     def has_ban(self) -> bool:
         """Return True if a location constraint keeps a resource away from a node."""
