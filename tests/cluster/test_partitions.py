@@ -44,7 +44,7 @@ def merge(cluster: Cluster, dc: str = "") -> None:
 
 
 def merge_without_late_attributes(cluster: Cluster) -> None:
-    """Merge a cluster whose client must notice nothing, even if it has ordered resources.
+    """End the partition, and keep late node attributes from restarting the service.
 
     Node attributes sometimes arrive just after the merge's transition has begun, and abort it.
     Pacemaker then restarts a resource that is ordered after another, which is an accepted limit.

@@ -86,7 +86,10 @@ class Pacemaker:
 
     @contextlib.contextmanager
     def pause_scheduler(self) -> Iterator[None]:
-        """Keep Pacemaker from starting a transition during a block of a few seconds."""
+        """Suspend Pacemaker's scheduler inside a `with` block, so that no transition can start.
+
+        Keep the block short, because Pacemaker restarts a daemon that stays unresponsive.
+        """
         nodes = map(self._cluster.node, self._cluster.powered_nodes)
         pids = [pid for node in nodes for pid in node.pids("pacemaker-sched")]
         for pid in pids:
@@ -98,7 +101,7 @@ class Pacemaker:
                 os.kill(pid, signal.SIGCONT)
 
     def is_set_on_all_nodes(self, attribute: str) -> bool:
-        """Return True if the CIB has a value of a transient attribute for each node."""
+        """Return True if every node has this transient attribute in the CIB."""
         status = ET.fromstring(self.run("cibadmin --query --scope status"))  # noqa: S314
         values = status.findall(f"node_state/transient_attributes/*/nvpair[@name='{attribute}']")
         return len(values) == len(self._cluster.nodes)
