@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import gc
 import os
 import signal
@@ -31,6 +32,7 @@ CPU_BOUND_FOLDERS = ("generated_clusters", "packages", "simulation", "unit")
 _functions_with_fast_case: set[str] = set()
 
 
+@functools.cache
 def _is_in(path: Path, folders: tuple[str, ...]) -> bool:
     return any(path.is_relative_to(TESTS / folder) for folder in folders)
 

@@ -16,9 +16,10 @@ from eip_arbiter.reconciler.delivery import MAX_UNSENT
 from tests.support.alerted_cluster import AlertedCluster
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
+from tests.support.stack_fixtures import needs_dynamodb
 from tools.lab.emulator.cloud import AwsEmulator
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [pytest.mark.timeout(300), pytest.mark.usefixtures("each_store")]
 
 ONE_OUTAGE = [PROBLEM_OPENED, PROBLEM_RESOLVED]
 
@@ -124,6 +125,7 @@ def test_failed_events_are_retried_by_the_next_run_in_order_without_repeating_th
         assert (web.receive_subjects(), web.receive_event_types()) == ([], expected)
 
 
+@needs_dynamodb
 @pytest.mark.slow
 def test_crash_at_any_call_loses_no_alert_and_does_not_block_the_next_scheduled_run(
     web: AlertedCluster,
@@ -144,6 +146,7 @@ def test_crash_at_any_call_loses_no_alert_and_does_not_block_the_next_scheduled_
         end_outage(web)
 
 
+@needs_dynamodb
 @pytest.mark.slow
 def test_second_run_that_starts_at_any_call_of_the_first_does_not_repeat_the_alert(
     web: AlertedCluster,

@@ -10,8 +10,11 @@ from tests.support.alerted_cluster import AlertedCluster
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import Invocations
 from tests.support.local_arbiter import LocalArbiter
+from tests.support.stack_fixtures import needs_dynamodb
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.mailbox import Email, Mailbox
+
+pytestmark = pytest.mark.usefixtures("each_store")
 
 
 @pytest.fixture
@@ -112,6 +115,7 @@ def test_first_grant_is_not_emailed(local: LocalArbiter, cluster: Cluster) -> No
     assert (web.receive_event_types(), web.receive_subjects()) == ([ADDRESS_MOVED], [])
 
 
+@needs_dynamodb
 @pytest.mark.slow
 def test_only_the_deployed_reconciler_publishes_to_sns(aws: AwsEmulator, cluster: Cluster) -> None:
     cluster.settle_on_n1()

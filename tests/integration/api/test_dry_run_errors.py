@@ -20,6 +20,8 @@ from tests.support.local_reconciler import LocalReconciler
 from tests.support.moves import ASSOCIATE
 from tools.lab.emulator.cloud import AwsEmulator
 
+pytestmark = pytest.mark.usefixtures("each_store")
+
 INCONCLUSIVE: dict[str, dict[str, Any]] = {
     "throttled": {"mode": "throttle"},
     "HTTP 429": {"mode": "error", "code": "TooManyRequests", "status": 429},

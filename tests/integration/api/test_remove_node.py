@@ -11,6 +11,9 @@ from eip_contract.report import NodeReport, ReportRejected
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
+from tests.support.stack_fixtures import needs_dynamodb
+
+pytestmark = pytest.mark.usefixtures("each_store")
 
 MAX_SAFE_INTEGER = 2**53 - 1
 
@@ -62,6 +65,7 @@ class TestRemoveNode:
         assert local.query("doctor", three_nodes)["outcome"] == "ok"
         assert cluster.id != three_nodes.id
 
+    @needs_dynamodb
     def test_removal_of_the_active_node_a_failover_target_or_an_unknown_node_is_refused(
         self, cluster: Cluster, local: LocalArbiter
     ) -> None:
@@ -92,6 +96,7 @@ class TestDuplicateNodeName:
         local.deliver(as_n2(created.stands_by("n3")))
         return created
 
+    @needs_dynamodb
     @pytest.mark.parametrize(
         "request_",
         [

@@ -11,6 +11,9 @@ from eip_contract.report import NodeReport, RequestProgress, RequestState
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
+from tests.support.stack_fixtures import needs_dynamodb
+
+pytestmark = pytest.mark.usefixtures("each_store")
 
 SendRequest = Callable[..., str]
 
@@ -91,6 +94,7 @@ def test_response_names_the_operator_who_canceled_or_replaced_the_request(
     assert send_request().startswith(f"ended: {reason} (by bob)")
 
 
+@needs_dynamodb
 def test_outcome_is_unknown_when_the_history_cannot_be_read(
     cluster: Cluster, local: LocalArbiter, send_request: SendRequest
 ) -> None:

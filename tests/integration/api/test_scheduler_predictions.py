@@ -9,6 +9,8 @@ import pytest
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
 
+pytestmark = pytest.mark.usefixtures("each_store")
+
 BANNED: dict[str, Any] = {"could_run": False}
 CANNOT_RUN = "Pacemaker would not run eip on n2"
 

@@ -19,9 +19,12 @@ from tests.support import builders
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import metrics
 from tests.support.local_arbiter import LocalArbiter
+from tests.support.stack_fixtures import needs_dynamodb
 from tests.support.writes import remove_nodes
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.world import CLUSTER_TAG
+
+pytestmark = pytest.mark.usefixtures("each_store")
 
 REGISTRATION_CALLS = ["DescribeInstances", "DescribeAddresses"]
 FLOOD_SIZE = 20
@@ -129,6 +132,7 @@ def test_tag_that_is_added_late_is_found_after_the_backoff(
 
 
 class TestIncarnation:
+    @needs_dynamodb
     def test_incarnation_far_ahead_of_the_clock_is_rejected_without_a_write(
         self, cluster: Cluster, local: LocalArbiter
     ) -> None:

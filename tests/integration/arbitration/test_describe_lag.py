@@ -13,6 +13,8 @@ from tests.support.moves import after_the_deadline
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.faults import Fault
 
+pytestmark = pytest.mark.usefixtures("each_store")
+
 
 class TestStaleDescriptions:
     """For a few seconds after an association, EC2 may still describe the previous one."""

@@ -18,8 +18,11 @@ from tests.support.cluster_driver import Cluster
 from tests.support.invocations import lines, list_reasons, messages, metrics
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.moves import ASSOCIATE, after_the_deadline, changes_of_place, moved_once_to
+from tests.support.stack_fixtures import needs_dynamodb
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.faults import Fault
+
+pytestmark = pytest.mark.usefixtures("each_store")
 
 
 @pytest.mark.slow
@@ -66,6 +69,7 @@ def test_move_waits_for_a_response_that_takes_four_seconds(
     assert moved_once_to(cluster, "n2", since)
 
 
+@needs_dynamodb
 @pytest.mark.slow
 def test_function_logs_the_failed_move_before_its_timeout_if_ec2_does_not_respond(
     aws: AwsEmulator, cluster: Cluster
@@ -133,6 +137,7 @@ def test_throttled_move_is_retried_under_the_same_grant_after_two_seconds(
     assert delay["message"]["S"].endswith("to n2 is delayed: RequestLimitExceeded")
 
 
+@needs_dynamodb
 def test_denied_move_is_logged_counted_and_retried_later(
     aws: AwsEmulator,
     cluster: Cluster,

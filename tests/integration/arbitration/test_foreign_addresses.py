@@ -13,7 +13,9 @@ from eip_contract.tags import TAG_CLUSTER, TAG_STACK
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import LocalReconciler
-from tests.support.stack_fixtures import NewCluster, enable_overlay_ips
+from tests.support.stack_fixtures import NewCluster, enable_overlay_ips, needs_dynamodb
+
+pytestmark = pytest.mark.usefixtures("each_store")
 
 
 def tag(local: LocalArbiter, resource: str, key: str, value: str) -> None:
@@ -47,12 +49,14 @@ class TestAddressDiscoveredOnNode:
         assert (cluster.holder, len(cluster.moves())) == ("n1", 1)
         assert not cluster.address.observed.discovered_at_ms
 
+    @needs_dynamodb
     def test_address_moves_immediately_if_that_node_is_a_standby_node(
         self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.deliver(cluster.stands_by("n1"))
         assert cluster.world.holder() == "n2"
 
+    @needs_dynamodb
     def test_address_moves_after_12_seconds_if_that_node_does_not_report(
         self, cluster: Cluster, local: LocalArbiter
     ) -> None:
@@ -61,6 +65,7 @@ class TestAddressDiscoveredOnNode:
         assert cluster.world.holder() == "n2"
 
 
+@needs_dynamodb
 def test_new_address_that_two_nodes_claim_stays_on_the_node_that_has_it(
     cluster: Cluster, local: LocalArbiter
 ) -> None:

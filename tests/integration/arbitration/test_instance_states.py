@@ -15,8 +15,11 @@ from tests.support.cluster_driver import Cluster
 from tests.support.invocations import list_reasons
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import LocalReconciler
+from tests.support.stack_fixtures import needs_dynamodb
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.runtime import Invocation
+
+pytestmark = pytest.mark.usefixtures("each_store")
 
 
 def change_instance_state(cluster: Cluster, node: str, *states: str) -> list[Invocation]:
@@ -30,6 +33,7 @@ def change_instance_state(cluster: Cluster, node: str, *states: str) -> list[Inv
     return [cluster.invocations.wait(is_event_for(state))[0] for state in states]
 
 
+@needs_dynamodb
 @pytest.mark.parametrize(
     "states", [("stopping", "stopped"), ("shutting-down", "terminated")], ids="-".join
 )
@@ -51,6 +55,7 @@ def test_claimant_gets_the_address_immediately_when_the_holder_instance_stops(
     assert "EC2 reports that n1 is" in entry["message"]["S"]
 
 
+@needs_dynamodb
 def test_failover_happens_and_termination_is_noticed_if_the_state_events_are_lost(
     aws: AwsEmulator, cluster: Cluster, local: LocalArbiter, local_reconciler: LocalReconciler
 ) -> None:
@@ -93,6 +98,7 @@ def test_delayed_state_event_is_ignored_if_the_node_kept_reporting(
     assert cluster.holder == "n1"
 
 
+@needs_dynamodb
 def test_claim_after_a_state_event_is_granted_immediately(
     aws: AwsEmulator, cluster: Cluster
 ) -> None:
@@ -107,6 +113,7 @@ def test_claim_after_a_state_event_is_granted_immediately(
     assert cluster.world.holder() == "n2"
 
 
+@needs_dynamodb
 def test_state_event_of_an_unknown_instance_costs_one_read_and_changes_nothing(
     aws: AwsEmulator, cluster: Cluster
 ) -> None:

@@ -13,6 +13,8 @@ from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import LocalReconciler
 
+pytestmark = pytest.mark.usefixtures("each_store")
+
 
 def with_maintenance_mode(report: NodeReport) -> NodeReport:
     return replace(report, pacemaker_state=NodeState.MAINTENANCE)

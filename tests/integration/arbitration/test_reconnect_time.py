@@ -9,6 +9,8 @@ import pytest
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
 
+pytestmark = pytest.mark.usefixtures("each_store")
+
 
 def count_seconds_until_n1_has_ip(
     cluster: Cluster, local: LocalArbiter, partition_age_ms: int

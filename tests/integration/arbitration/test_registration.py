@@ -20,8 +20,11 @@ from tests.support import builders
 from tests.support.cluster_driver import Cluster
 from tests.support.fake_ec2 import FakeEc2Client
 from tests.support.local_arbiter import LocalArbiter
+from tests.support.stack_fixtures import needs_dynamodb
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.world import CLUSTER_TAG
+
+pytestmark = pytest.mark.usefixtures("each_store")
 
 
 def tag(aws: AwsEmulator, resource: str, name: str, value: str) -> None:
@@ -30,6 +33,7 @@ def tag(aws: AwsEmulator, resource: str, name: str, value: str) -> None:
     )
 
 
+@needs_dynamodb
 @pytest.mark.slow
 def test_agent_restart_refreshes_the_node_from_ec2(
     aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
@@ -78,6 +82,7 @@ class TestNodeWithItsOwnElasticIp:
         )
         return str(own["PublicIp"])
 
+    @needs_dynamodb
     def test_is_reported_when_the_agent_starts(
         self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
     ) -> None:
@@ -168,6 +173,7 @@ def test_agent_restart_does_not_replace_a_granted_elastic_ip(
     assert cluster.snapshot.addresses == {"eip": before}
 
 
+@needs_dynamodb
 def test_tag_sync_that_loses_its_race_is_repeated_at_the_next_agent_start(
     aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:

@@ -15,6 +15,8 @@ from tests.support.local_reconciler import LocalReconciler
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.world import PRIVATE_IP_INDEX_TAG
 
+pytestmark = pytest.mark.usefixtures("each_store")
+
 
 @pytest.fixture
 def second_ip_cluster(aws: AwsEmulator, new_cluster: Any, local: LocalArbiter) -> Cluster:

@@ -16,7 +16,10 @@ from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import LocalReconciler
 from tests.support.moves import ASSOCIATE, after_the_deadline
+from tests.support.stack_fixtures import needs_dynamodb
 from tools.lab.emulator.faults import Fault
+
+pytestmark = pytest.mark.usefixtures("each_store")
 
 
 @pytest.fixture
@@ -103,6 +106,7 @@ def test_waiting_move_is_not_shown_as_an_ec2_failure_or_an_outage(
     assert not any(problem["details"].startswith("n2 ") for problem in problems)
 
 
+@needs_dynamodb
 def test_dashboard_shows_the_ip_of_a_waiting_move_on_the_previous_node(
     throttled_cluster: Cluster, local: LocalArbiter, dashboard: Dashboard
 ) -> None:

@@ -11,6 +11,8 @@ from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import LocalReconciler
 
+pytestmark = pytest.mark.usefixtures("each_store")
+
 
 class Maintenance(LocalReconciler):
     """A cluster that is active on n1, and its reconciler."""

@@ -22,8 +22,11 @@ from tests.support.cluster_driver import Cluster
 from tests.support.lambda_context import FakeLambdaContext
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import LocalReconciler, SingleClusterEc2
+from tests.support.stack_fixtures import needs_dynamodb
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.faults import Fault
+
+pytestmark = pytest.mark.usefixtures("each_store")
 
 MINUTE_MS = 60_000
 DENIAL = (
@@ -200,6 +203,7 @@ def test_operators_doctor_updates_the_status(
     assert run_and_count(local_reconciler) == 0
 
 
+@needs_dynamodb
 def test_readers_doctor_shows_the_stored_result_and_only_reads_the_table(
     aws: AwsEmulator, cluster: Cluster, local_reconciler: LocalReconciler
 ) -> None:

@@ -11,6 +11,8 @@ from tests.support.cluster_driver import Cluster
 from tests.support.local_reconciler import LocalReconciler
 from tools.lab.emulator.world import PRIVATE_IP_INDEX_TAG
 
+pytestmark = pytest.mark.usefixtures("each_store")
+
 TAG = "eip-arbiter:private-ip:eip"
 
 

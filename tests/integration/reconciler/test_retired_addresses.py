@@ -11,6 +11,8 @@ from tests.support.local_reconciler import HEALTHY_GAUGES, LocalReconciler
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.world import CLUSTER_TAG
 
+pytestmark = pytest.mark.usefixtures("each_store")
+
 HOUR_SECONDS = 3600
 
 
