@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 _numbers = itertools.count(1)
 NewCluster = Callable[..., Cluster]
 needs_dynamodb = pytest.mark.parametrize("each_store", ["dynamodb"], indirect=True)
-"""Exempts a test that counts or interrupts DynamoDB's calls from its module's `each_store`."""
+"""Exempts a test that uses the table or a Lambda function from its module's `each_store`."""
 
 
 @pytest.fixture(scope="module")
@@ -99,7 +99,9 @@ def each_store(
     since = aws.journal.now()
     with local.use_memory_store():
         yield
-    assert not aws.journal.calls(since=since, service="dynamodb"), "the test needs DynamoDB"
+    callers = {call.principal for call in aws.journal.calls(since=since, service="dynamodb")}
+    # EC2's events invoke the Arbitration function in the background, even after a test has ended.
+    assert callers <= {"Arbitration"}, "the test needs DynamoDB"
 
 
 def choose_cluster_id(local: LocalArbiter) -> str:
