@@ -99,7 +99,7 @@ ENTRIES = [HistoryEntry("web", 1, "*", 0, NOW - n, "note", f"<{n}>", {}) for n i
 LONG_HISTORY = build_fleet(build_cluster("web"), lines={"web": ENTRIES})
 PAGES = {
     "older history": page(LONG_HISTORY, f"web/{ENTRIES[10].position}"),
-    "the fleet": page(build_fleet(*build_unhealthy_clusters(), *build_healthy_clusters(295))),
+    "the fleet": page(build_fleet(*build_unhealthy_clusters(), *build_healthy_clusters(5))),
     "one cluster": page(build_fleet_after_failover()),
     "no cluster": page(build_fleet()),
     "unknown cluster": page(build_fleet(), "nowhere"),
@@ -134,12 +134,13 @@ def test_each_action_directly_follows_its_own_button(name: str) -> None:
 
 
 def test_overview_starts_with_totals_and_lists_worst_clusters_first() -> None:
-    content = text(PAGES["the fleet"])
+    overview = page(build_fleet(*build_unhealthy_clusters(), *build_healthy_clusters(295)))
+    content = text(overview)
     assert content.startswith("300 clusters 1 DOWN 3 at risk 1 info 295 ok as of 2026-11-22 13:00")
-    order = [label for label in labels(PAGES["the fleet"]) if "-" not in label]
+    order = [label for label in labels(overview) if "-" not in label]
     assert order == ["mail", "payments", "search", "wiki", "chat"]
     assert "n2 is unhealthy: its agent reports “/srv is read-only”" in content
-    table = rows(PAGES["the fleet"])
+    table = rows(overview)
     assert len(table) == 300
     assert table[0][:5] == ["DOWN", "mail", "203.0.113.169", "n1", "no"]
     assert table[0][6].startswith("DOWN: no node is serving mail")

@@ -1,7 +1,7 @@
-"""Patches that make moto faster without changing its responses.
+"""Patches that make moto and botocore faster without changing any request or response.
 
-The tests spend more CPU time in moto than in the product. The patches depend on the pinned version
-of moto, so keep only those that save about 3 % or more of the integration tests' CPU time. The
+The tests spend more CPU time in moto than in the product. The patches depend on the pinned
+versions, so keep only those that save about 3 % or more of the integration tests' CPU time. The
 machine's speed varies, so run the tests with and without a patch at the same time to measure that.
 """
 
@@ -13,6 +13,7 @@ import functools
 from typing import Any
 
 from botocore import auth
+from botocore.client import ClientCreator
 from moto.core import responses
 from moto.core.parse import BaseJSONParser
 from moto.core.serialize import BaseJSONSerializer
@@ -28,6 +29,7 @@ def install() -> None:
     _cache_expressions(ConditionExpressionParser, expressions)
     _cache_condition_trees(ConditionExpressionParser)
     _pass_attribute_values_through(BaseJSONParser, BaseJSONSerializer)
+    _cache_client_methods(ClientCreator)
     # If awscrt is installed, botocore signs with it, which is slower for small requests.
     auth.AUTH_TYPE_MAPS["v4"] = auth.SigV4Auth
 
@@ -35,6 +37,19 @@ def install() -> None:
 def _cache_action_names(module: Any) -> None:
     """List the methods of each service once. EC2 has several hundred."""
     module.method_names_from_class = functools.cache(module.method_names_from_class)
+
+
+def _cache_client_methods(creator: Any) -> None:
+    """Create the methods of each service's clients once. Each new emulator needs many clients."""
+    original = creator._create_methods
+    methods: dict[str, dict[str, Any]] = {}
+
+    def create_methods(self: Any, model: Any) -> dict[str, Any]:
+        if model.service_name not in methods:
+            methods[model.service_name] = original(self, model)
+        return dict(methods[model.service_name])  # Botocore adds to the result.
+
+    creator._create_methods = create_methods
 
 
 def _cache_expressions(condition_parser: Any, update_module: Any) -> None:
