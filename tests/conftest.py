@@ -19,7 +19,7 @@ from tools.lab.emulator import runtime
 register_profiles()
 pytest.register_assert_rewrite("tests.cluster.harness")
 runtime.start_process = ForkedProcess  # type: ignore[assignment]
-gc.set_threshold(50_000)  # The imports and the collection create many objects, but little garbage.
+gc.set_threshold(500_000)  # The imports and the collection create many objects, but little garbage.
 
 TESTS = Path(__file__).parent
 FAST_FOLDERS = ("unit", "integration", "simulation")

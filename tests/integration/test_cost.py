@@ -64,6 +64,7 @@ def test_steady_state_heartbeat_costs_only_one_dynamodb_call(
     assert count_operations(cluster, since) == {"UpdateItem": 2}
 
 
+@pytest.mark.slow
 def test_planned_failover_costs_one_read_four_writes_one_ec2_call_and_one_event(
     aws: AwsEmulator, cluster: Cluster
 ) -> None:
@@ -197,6 +198,7 @@ def test_cost_page_has_the_measured_usage_of_a_two_node_cluster(
     assert read_cost_row("DynamoDB reads")[0] == pytest.approx(read_units, rel=0.02)
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("is_checked", [True, False], ids=["fence device", "watchdog"])
 def test_healthy_fenced_cluster_needs_two_write_units(
     cluster: Cluster, local_reconciler: LocalReconciler, is_checked: bool

@@ -99,6 +99,7 @@ def test_update_during_ec2_call_loses_no_report_or_history_entry(
     assert cluster.send(cluster.runs("n2")).error is None, "the new version failed"
 
 
+@pytest.mark.slow
 def test_move_started_by_old_version_is_resumed_by_new_version(
     aws: AwsEmulator, cluster: Cluster, local: LocalArbiter, update: Update
 ) -> None:
@@ -122,6 +123,7 @@ def test_move_started_by_old_version_is_resumed_by_new_version(
     assert cluster.granted_terms() == [1, 2]
 
 
+@pytest.mark.slow
 def test_update_replaces_execution_environments_of_old_version(
     aws: AwsEmulator, cluster: Cluster, update: Update
 ) -> None:

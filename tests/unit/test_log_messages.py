@@ -47,10 +47,12 @@ def shipped_calls() -> dict[str, ast.Call]:
     return calls
 
 
+@pytest.mark.slow
 def test_every_log_call_has_a_literal_message(shipped_calls: dict[str, ast.Call]) -> None:
     assert [place for place, call in shipped_calls.items() if not has_literal_message(call)] == []
 
 
+@pytest.mark.slow
 def test_every_log_call_of_the_agent_has_a_literal_message() -> None:
     messages = {
         f"{path.relative_to(ROOT)}:{node.lineno}": node.args[1]

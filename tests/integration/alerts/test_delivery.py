@@ -109,6 +109,7 @@ def test_subject_is_the_alert_if_the_service_failed_again_while_sns_was_down(
     assert email.headlines[:3] == [web.down_subject, web.resolved_subject, web.down_subject]
 
 
+@pytest.mark.slow
 def test_failed_events_are_retried_by_the_next_run_in_order_without_repeating_the_emails(
     aws: AwsEmulator, web: AlertedCluster
 ) -> None:

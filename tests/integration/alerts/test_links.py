@@ -31,7 +31,7 @@ def with_longest_names(text: str) -> str:
     return expanded.replace("eu-central-1", "ap-southeast-7")
 
 
-@pytest.mark.slow_after_first
+@pytest.mark.slow
 @pytest.mark.parametrize("url", ["", LONGEST_URL], ids=["defaults", "with-url"])
 def test_each_message_links_only_to_dashboard_and_one_runbook_section(
     tmp_path: Path, url: str

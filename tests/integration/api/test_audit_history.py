@@ -9,6 +9,8 @@ from eip_arbiter.arbitration.history import ALL_RESOURCES
 
 from tests.support.cluster_driver import Cluster
 
+pytestmark = pytest.mark.slow
+
 AUTHOR = {"by": "alice", "reason": "kernel update"}
 
 

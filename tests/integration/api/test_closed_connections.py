@@ -11,6 +11,8 @@ from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.faults import Fault
 
+pytestmark = pytest.mark.slow
+
 
 def reset_connection(aws: AwsEmulator, operation: str, times: int = 1) -> Fault:
     return aws.faults.set("refuse", principal="local", operation=operation, times=times)

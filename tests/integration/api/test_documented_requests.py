@@ -6,6 +6,8 @@ import json
 import re
 from typing import Any
 
+import pytest
+
 from tests import ROOT
 from tests.support.cluster_driver import Cluster
 from tools.lab.mailbox import Mailbox
@@ -24,6 +26,7 @@ def normalize(value: Any, name: str = "") -> Any:
     return value if is_stable else type(value).__name__
 
 
+@pytest.mark.slow
 def test_documented_responses_match_the_actual_responses(cluster: Cluster) -> None:
     blocks = re.findall(r"```json\n(.*?)```", EXAMPLES.read_text(), re.DOTALL)
     documents = [json.loads(block) for block in blocks]

@@ -35,6 +35,7 @@ def fail_dry_runs(aws: AwsEmulator, fault: dict[str, Any], **overrides: Any) -> 
     aws.faults.set(**fault, **overrides, principal="local", operation=ASSOCIATE)
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("fault", INCONCLUSIVE)
 def test_only_a_forced_failover_proceeds_after_an_inconclusive_dry_run(
     aws: AwsEmulator, cluster: Cluster, local: LocalArbiter, fault: str

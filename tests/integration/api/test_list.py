@@ -54,6 +54,7 @@ def list_clusters(cluster: Cluster, **request: Any) -> dict[str, Any]:
     return invocation.result
 
 
+@pytest.mark.slow
 def test_listing_300_clusters_takes_eight_dynamodb_calls(
     cluster: Cluster, local: LocalArbiter
 ) -> None:
@@ -158,6 +159,7 @@ def test_list_is_refused_when_all_dynamodb_calls_fail(
     assert response["message"].startswith("cannot read the table: DynamoDB call failed")
 
 
+@pytest.mark.slow
 def test_pending_request_is_listed_as_in_status(healthy_cluster: Cluster) -> None:
     healthy_cluster.call_api("failover", target="n2", request_id="ops-1")
     with fleet(healthy_cluster, [healthy_cluster.id]):
@@ -170,6 +172,7 @@ def test_pending_request_is_listed_as_in_status(healthy_cluster: Cluster) -> Non
     assert "An operator has requested a move to n2" in request_problem
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("limit", [0, 10_001, "all", True])
 def test_invalid_limit_is_refused(healthy_cluster: Cluster, limit: Any) -> None:
     response = list_clusters(healthy_cluster, limit=limit)

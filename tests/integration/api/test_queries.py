@@ -41,6 +41,7 @@ class TestHistory:
         assert (first["rule"], first["term"], first["resource"]) == ("no-active-node", 1, "eip")
         assert completed["at"] > moved["at"] > first["at"]
 
+    @pytest.mark.slow
     def test_history_with_a_limit_makes_one_query(self, aws: AwsEmulator, cluster: Cluster) -> None:
         cluster.settle_on_n1()
         cluster.local.switch_over(cluster)

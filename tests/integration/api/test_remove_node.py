@@ -96,6 +96,7 @@ class TestDuplicateNodeName:
         local.deliver(as_n2(created.stands_by("n3")))
         return created
 
+    @pytest.mark.slow
     @needs_dynamodb
     @pytest.mark.parametrize(
         "request_",

@@ -50,6 +50,7 @@ def test_completed_request_names_the_active_node_and_repeats_its_response(
     assert send_request() == response
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize(
     ("state", "expected"),
     [

@@ -49,6 +49,7 @@ def dispatch_with_conflicts(
     return local.dispatch({"cluster": cluster.id, **request}, arbiter=arbiter)
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize(
     ("request_", "outcome"),
     [
@@ -75,6 +76,7 @@ def test_action_is_refused_when_every_attempt_conflicts(
     assert cluster.holder == "n1"
 
 
+@pytest.mark.slow
 def test_report_that_arrives_during_the_removal_of_its_node_does_not_keep_the_node(
     cluster: Cluster, local: LocalArbiter
 ) -> None:

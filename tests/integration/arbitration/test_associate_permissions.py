@@ -64,6 +64,7 @@ def test_doctor_predicts_that_one_tag_suffices_unless_ec2_checks_both_resources(
     assert predict_and_move(cluster) == (expected, expected)
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("is_tagged", [True, False])
 def test_node_with_multiple_interfaces_needs_the_tag_on_its_interface(
     cluster: Cluster, *, is_tagged: bool
@@ -79,6 +80,7 @@ def test_node_with_multiple_interfaces_needs_the_tag_on_its_interface(
     assert (UNAUTHORIZED not in cluster.call_api("doctor")["message"]) == is_tagged
 
 
+@pytest.mark.slow
 def test_address_of_another_stack_is_not_moved_by_instance_id_or_interface_id(
     cluster: Cluster,
 ) -> None:

@@ -16,6 +16,7 @@ from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.faults import Mode
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("mode", ["throttle", "refuse", "error"])
 def test_report_fails_and_changes_nothing_if_the_table_is_unavailable(
     aws: AwsEmulator, cluster: Cluster, mode: Mode
@@ -38,6 +39,7 @@ def test_report_fails_and_changes_nothing_if_the_table_is_unavailable(
     assert cluster.world.holder() == "n2"
 
 
+@pytest.mark.slow
 def test_node_is_registered_after_the_backoff_if_its_lookup_failed(
     aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:

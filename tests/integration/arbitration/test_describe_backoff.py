@@ -154,6 +154,7 @@ class TestIncarnation:
         local.deliver(cluster.runs("n1", incarnation=incarnation))
         assert cluster.snapshot.nodes[cluster.instance("n1")].registered_incarnation == incarnation
 
+    @pytest.mark.slow
     def test_rejected_incarnation_is_counted_by_reason(self, cluster: Cluster) -> None:
         cluster.settle_on_n1()
         invocation = cluster.send(cluster.runs("n1", incarnation=2**53 - 1))

@@ -13,7 +13,7 @@ from tests.support.moves import after_the_deadline
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.faults import Fault
 
-pytestmark = pytest.mark.usefixtures("each_store")
+pytestmark = pytest.mark.slow
 
 
 class TestStaleDescriptions:
@@ -39,7 +39,6 @@ class TestStaleDescriptions:
         assert (cluster.address.decision.phase, cluster.world.holder()) == (Phase.MOVING, "n2")
         return since
 
-    @pytest.mark.slow
     def test_grant_that_supersedes_a_move_calls_ec2_despite_a_stale_description(
         self,
         aws: AwsEmulator,

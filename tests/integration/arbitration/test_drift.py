@@ -27,6 +27,7 @@ class TestDrift:
         local.deliver(cluster.runs("n1"), after_seconds=10)
         assert cluster.address.decision.term == 2
 
+    @pytest.mark.slow
     def test_metadata_lag_after_a_move_is_not_drift(
         self, cluster: Cluster, local: LocalArbiter
     ) -> None:
@@ -55,6 +56,7 @@ class TestDrift:
         assert cluster.moves(since) == []
         assert cluster.address.decision.phase is Phase.SETTLED
 
+    @pytest.mark.slow
     def test_address_is_restored_after_a_stalled_call_takes_effect_late(
         self, cluster: Cluster, local: LocalArbiter
     ) -> None:

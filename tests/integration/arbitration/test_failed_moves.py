@@ -137,6 +137,7 @@ def test_throttled_move_is_retried_under_the_same_grant_after_two_seconds(
     assert delay["message"]["S"].endswith("to n2 is delayed: RequestLimitExceeded")
 
 
+@pytest.mark.slow
 @needs_dynamodb
 def test_denied_move_is_logged_counted_and_retried_later(
     aws: AwsEmulator,

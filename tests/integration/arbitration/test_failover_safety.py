@@ -109,6 +109,7 @@ def test_failover_is_abandoned_if_the_claimant_is_removed_before_the_commit(
     assert cluster.world.holder() == "n1"
 
 
+@pytest.mark.slow
 def test_failover_completes_if_the_response_to_the_commit_is_lost(
     cluster: Cluster, local: LocalArbiter
 ) -> None:
@@ -125,6 +126,7 @@ def test_failover_completes_if_the_response_to_the_commit_is_lost(
     assert cluster.world.holder() == "n2"
 
 
+@pytest.mark.slow
 def test_stalled_invocation_does_not_call_ec2_close_to_the_move_deadline(
     cluster: Cluster, local: LocalArbiter
 ) -> None:
@@ -165,6 +167,7 @@ def test_claim_that_arrives_after_a_newer_report_does_not_move_the_ip(
     assert cluster.world.holder() == "n2"
 
 
+@pytest.mark.slow
 def test_claim_that_eventbridge_delayed_does_not_move_the_ip(
     new_cluster: Callable[..., Cluster],
 ) -> None:

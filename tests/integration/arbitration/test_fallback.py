@@ -340,6 +340,7 @@ def test_route_is_restored_if_its_mover_dies_before_it_reports(web: Web) -> None
     assert (web.cluster.world.holder(), web.cluster.address.decision.phase) == ("n1", Phase.SETTLED)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("web", ["route"], indirect=True)
 def test_route_is_checked_once_and_not_changed_after_an_outage_without_a_move(web: Web) -> None:
     web.local.wait(40)

@@ -104,6 +104,7 @@ def test_move_follows_a_slow_disassociation_by_the_next_report(
     assert cluster.world.holder() == "n2"
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize(
     ("failure", "seconds"),
     [(FailureKind.DENIED, 0), (FailureKind.UNKNOWN, 7)],

@@ -49,6 +49,7 @@ class TestAddressDiscoveredOnNode:
         assert (cluster.holder, len(cluster.moves())) == ("n1", 1)
         assert not cluster.address.observed.discovered_at_ms
 
+    @pytest.mark.slow
     @needs_dynamodb
     def test_address_moves_immediately_if_that_node_is_a_standby_node(
         self, cluster: Cluster, local: LocalArbiter
@@ -56,6 +57,7 @@ class TestAddressDiscoveredOnNode:
         local.deliver(cluster.stands_by("n1"))
         assert cluster.world.holder() == "n2"
 
+    @pytest.mark.slow
     @needs_dynamodb
     def test_address_moves_after_12_seconds_if_that_node_does_not_report(
         self, cluster: Cluster, local: LocalArbiter
@@ -65,6 +67,7 @@ class TestAddressDiscoveredOnNode:
         assert cluster.world.holder() == "n2"
 
 
+@pytest.mark.slow
 @needs_dynamodb
 def test_new_address_that_two_nodes_claim_stays_on_the_node_that_has_it(
     cluster: Cluster, local: LocalArbiter

@@ -33,6 +33,7 @@ def change_instance_state(cluster: Cluster, node: str, *states: str) -> list[Inv
     return [cluster.invocations.wait(is_event_for(state))[0] for state in states]
 
 
+@pytest.mark.slow_after_first
 @needs_dynamodb
 @pytest.mark.parametrize(
     "states", [("stopping", "stopped"), ("shutting-down", "terminated")], ids="-".join
@@ -55,6 +56,7 @@ def test_claimant_gets_the_address_immediately_when_the_holder_instance_stops(
     assert "EC2 reports that n1 is" in entry["message"]["S"]
 
 
+@pytest.mark.slow
 @needs_dynamodb
 def test_failover_happens_and_termination_is_noticed_if_the_state_events_are_lost(
     aws: AwsEmulator, cluster: Cluster, local: LocalArbiter, local_reconciler: LocalReconciler

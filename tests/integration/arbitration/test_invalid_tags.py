@@ -84,7 +84,7 @@ def doctor_problems(local: LocalArbiter, cluster: Cluster) -> str:
 
 
 class TestAddressTags:
-    @pytest.mark.slow_after_first
+    @pytest.mark.slow
     @pytest.mark.parametrize("value", ["one", "1.0", "-1"])
     def test_invalid_index_tag_is_reported_and_leaves_the_address_unchanged(
         self, ec2: Any, local_reconciler: LocalReconciler, cluster: Cluster, value: str
@@ -115,6 +115,7 @@ class TestAddressTags:
         ):
             local.deliver(cluster.claims("n1", lost=()))
 
+    @pytest.mark.slow
     def test_additional_address_with_an_invalid_tag_is_not_registered(
         self, ec2: Any, local_reconciler: LocalReconciler, cluster: Cluster
     ) -> None:
@@ -128,6 +129,7 @@ class TestAddressTags:
         assert "private-ip-index is 'second'" in local_reconciler.problems
         assert TAG_CLUSTER not in local_reconciler.problems
 
+    @pytest.mark.slow
     def test_address_keeps_its_private_ip_if_agents_restart_after_the_index_tag_changes(
         self, ec2: Any, local_reconciler: LocalReconciler, cluster: Cluster
     ) -> None:
@@ -148,6 +150,7 @@ class TestAddressTags:
 
 
 class TestNodeTags:
+    @pytest.mark.slow
     def test_invalid_interface_tag_is_reported_in_the_log_the_state_and_the_doctor(
         self, aws: AwsEmulator, ec2: Any, local_reconciler: LocalReconciler, cluster: Cluster
     ) -> None:

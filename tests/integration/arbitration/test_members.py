@@ -58,6 +58,7 @@ def test_unverified_instance_is_refused_and_the_standby_node_gets_the_address(
     assert cluster.world.holder() == "n2"
 
 
+@pytest.mark.slow
 def test_unverified_instance_causes_one_alert_and_stays_in_the_doctor_output(
     cluster: Cluster, local: LocalArbiter
 ) -> None:

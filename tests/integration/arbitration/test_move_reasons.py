@@ -11,6 +11,8 @@ from eip_contract.report import NodeState
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(
     ("node_state", "failed_resource", "reason"),

@@ -75,6 +75,7 @@ def test_move_is_published_once_after_it_settles(
     assert operations.count("PutEvents") == 1
 
 
+@pytest.mark.slow
 def test_no_move_is_published_if_the_holder_wrongly_reports_a_missing_address(
     cluster: Cluster, publishing_arbiter: LocalArbiter, bus: list[Event]
 ) -> None:
@@ -87,6 +88,7 @@ def test_no_move_is_published_if_the_holder_wrongly_reports_a_missing_address(
     assert "Moves" not in publishing_arbiter.telemetry.get_labels("count")
 
 
+@pytest.mark.slow
 def test_move_is_published_even_if_the_ec2_response_was_lost(
     aws: AwsEmulator, cluster: Cluster, publishing_arbiter: LocalArbiter, bus: list[Event]
 ) -> None:
@@ -100,6 +102,7 @@ def test_move_is_published_even_if_the_ec2_response_was_lost(
 
 
 class TestEventBusUnavailable:
+    @pytest.mark.slow
     def test_move_completes_and_the_lost_event_is_counted_and_logged_in_full(
         self, aws: AwsEmulator, cluster: Cluster, bus: list[Event]
     ) -> None:
@@ -121,6 +124,7 @@ class TestEventBusUnavailable:
             ("EventsLost", "Stack", "eip-arbiter", 1),
         ]
 
+    @pytest.mark.slow
     def test_invocation_finishes_in_time_if_eventbridge_does_not_respond(
         self, aws: AwsEmulator, cluster: Cluster
     ) -> None:
@@ -147,6 +151,7 @@ class TestEventBusUnavailable:
         assert "NotAuthorizedForSource" in str(local.telemetry)
 
 
+@pytest.mark.slow
 def test_simultaneous_moves_are_published_after_both_have_settled(
     aws: AwsEmulator, new_cluster: Any, publishing_arbiter: LocalArbiter, bus: list[Event]
 ) -> None:

@@ -75,6 +75,7 @@ def record_report(local: LocalArbiter, report: Any) -> ClusterState:
     return outcome.state
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("arbiters", [2, 10])
 def test_concurrent_arbiters_with_the_same_claim_make_one_grant(
     aws: AwsEmulator, cluster: Cluster, local: LocalArbiter, arbiters: int
@@ -131,6 +132,7 @@ def test_unfinished_move_is_retried_by_only_one_arbiter(
     assert (cluster.address.decision.term, cluster.world.holder()) == (2, "n2")
 
 
+@pytest.mark.slow
 def test_concurrent_lambda_invocations_with_claims_make_one_move(
     aws: AwsEmulator, cluster: Cluster
 ) -> None:
@@ -223,6 +225,7 @@ def move_back_to_n1(local: LocalArbiter, cluster: Cluster) -> None:
     assert (cluster.holder, cluster.address.decision.phase) == ("n1", Phase.SETTLED)
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("is_superseded", [False, True])
 def test_denial_is_stored_after_a_write_conflict_unless_the_move_was_superseded(
     cluster: Cluster,
@@ -260,6 +263,7 @@ class TestChangeBetweenGrantAndConfirmation:
             claim, local.now_ms
         )
 
+    @pytest.mark.slow
     def test_request_for_the_same_node_survives_the_confirmation(
         self, cluster: Cluster, local: LocalArbiter
     ) -> None:
@@ -274,6 +278,7 @@ class TestChangeBetweenGrantAndConfirmation:
         local.deliver(cluster.completes("n2", address.decision.request.id))
         assert cluster.address.decision.request is None
 
+    @pytest.mark.slow
     def test_move_to_another_node_is_not_undone_by_the_older_confirmation(
         self, cluster: Cluster, local: LocalArbiter
     ) -> None:
@@ -313,6 +318,7 @@ def long_running(local: LocalArbiter) -> Arbiter:
     return local.arbiter.for_invocation(local.timeouts_ms["Reconciler"])
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("is_lookup_failing", [False, True])
 def test_holder_report_restores_the_address_after_a_late_call(
     aws: AwsEmulator, cluster: Cluster, local: LocalArbiter, is_lookup_failing: bool

@@ -9,7 +9,7 @@ import pytest
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
 
-pytestmark = pytest.mark.usefixtures("each_store")
+pytestmark = pytest.mark.slow
 
 
 def count_seconds_until_n1_has_ip(
@@ -25,7 +25,6 @@ def count_seconds_until_n1_has_ip(
     raise AssertionError("n1 did not get the IP")
 
 
-@pytest.mark.slow
 def test_node_gets_time_to_reconnect_after_a_move_during_the_same_split_brain(
     cluster: Cluster, local: LocalArbiter
 ) -> None:

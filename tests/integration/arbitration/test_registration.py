@@ -256,6 +256,7 @@ def test_report_for_the_wrong_cluster_does_not_remove_the_node_from_its_own(
     assert cluster.instance("n2") in cluster.snapshot.nodes
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("mode", ["throttle", "error", "refuse"])
 def test_registration_is_kept_when_describe_instances_fails(
     aws: AwsEmulator, cluster: Cluster, local: LocalArbiter, mode: Any

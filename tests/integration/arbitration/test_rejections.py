@@ -108,6 +108,7 @@ def test_report_sent_for_another_node_via_eventbridge_is_rejected(shared_cluster
     )
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("old", [(2, 6), (2, 17), (1, 99)], ids="{0[0]}.{0[1]}".format)
 def test_old_report_is_rejected_as_stale_even_if_it_is_a_claim(
     cluster: Cluster, old: tuple[int, int]

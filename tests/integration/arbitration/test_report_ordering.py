@@ -63,7 +63,7 @@ def simulate_delivery(
     return sorted(deliveries, key=lambda delivery: delivery[:2])
 
 
-@pytest.mark.slow_after_first
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [2, 9, 11])
 @pytest.mark.parametrize("scenario", [power_loss, planned_stop])
 def test_address_moves_once_when_reports_are_delayed_by_up_to_20_seconds(
@@ -101,6 +101,7 @@ def test_claim_delayed_too_long_by_eventbridge_is_not_granted(cluster: Cluster) 
     assert cluster.holder == "n1"
 
 
+@pytest.mark.slow
 def test_address_moves_once_when_eventbridge_duplicates_and_reorders_reports(
     aws: AwsEmulator, cluster: Cluster
 ) -> None:

@@ -57,6 +57,7 @@ def seconds_until_moved(cluster: Cluster, local: LocalArbiter, delay_seconds: fl
     return (local.now_ms - started_ms) / 1000
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("delay_seconds", [3.1, 5.0])
 def test_move_is_retried_after_two_seconds_when_the_function_had_no_time_to_call_ec2(
     cluster: Cluster, local: LocalArbiter, delay_seconds: float

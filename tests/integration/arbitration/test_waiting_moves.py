@@ -106,6 +106,7 @@ def test_waiting_move_is_not_shown_as_an_ec2_failure_or_an_outage(
     assert not any(problem["details"].startswith("n2 ") for problem in problems)
 
 
+@pytest.mark.slow
 @needs_dynamodb
 def test_dashboard_shows_the_ip_of_a_waiting_move_on_the_previous_node(
     throttled_cluster: Cluster, local: LocalArbiter, dashboard: Dashboard

@@ -54,6 +54,7 @@ class TestOneLostResponse:
         (accepted,) = history_messages(cluster)
         assert accepted.endswith(" (by alice: “kernel update”)")
 
+    @pytest.mark.slow
     def test_node_removal_succeeds(
         self, cluster: Cluster, local: LocalArbiter, drop_responses: Callable[..., None]
     ) -> None:
@@ -63,6 +64,7 @@ class TestOneLostResponse:
         assert response["outcome"] == "removed"
         assert [entry["rule"]["S"] for entry in cluster.history("update")] == ["remove-node"]
 
+    @pytest.mark.slow_after_first
     @pytest.mark.parametrize("first_call", [1, 2, 3], ids=["report", "grant", "confirmation"])
     def test_failover_completes_whichever_write_is_affected(
         self,
@@ -80,6 +82,7 @@ class TestOneLostResponse:
         assert (cluster.address.decision.phase, cluster.world.holder()) == (Phase.SETTLED, "n2")
         assert cluster.snapshot.outbox == ()
 
+    @pytest.mark.slow
     def test_grant_is_applied_although_another_report_arrives_before_the_retry(
         self, cluster: Cluster, local: LocalArbiter, drop_responses: Callable[..., None]
     ) -> None:
@@ -165,6 +168,7 @@ class TestAllAttemptsFail:
 
 
 class TestHistoryWriteFails:
+    @pytest.mark.slow
     def test_move_completes_and_its_entry_is_written_later(
         self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
     ) -> None:

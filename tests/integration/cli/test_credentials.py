@@ -30,6 +30,7 @@ def _profiles(aws: AwsEmulator, shell: pytest.MonkeyPatch, tmp_path: Path) -> It
         yield
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("prefix", ["", "chain-"])
 @pytest.mark.parametrize(
     "source", ["login-valid", "login-renewable", "sso-valid", "legacy-sso-valid", "process-valid"]
@@ -43,7 +44,7 @@ def test_valid_credentials_work(
     assert "Your credentials belong to account 123456789012" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize("prefix", ["", "chain-"])
+@pytest.mark.parametrize("prefix", [pytest.param("", marks=pytest.mark.slow), "chain-"])
 @pytest.mark.parametrize(
     ("source", "command"),
     [
@@ -85,6 +86,7 @@ def test_rejected_credentials_are_traced_to_their_source(
     assert run("list").err.endswith("Run: aws configure --profile keys-expired\n")
 
 
+@pytest.mark.slow
 def test_expiry_during_a_command_is_not_reported_as_an_unknown_outcome(tmp_path: Path) -> None:
     file = tmp_path / ".aws/valid.json"
     soon = (datetime.now(UTC) + timedelta(minutes=9)).isoformat()

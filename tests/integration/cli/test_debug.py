@@ -47,6 +47,7 @@ def test_debug_logs_each_call_once_and_leaves_stdout_unchanged(
         assert result.err.count(expected) == 1, result.err
 
 
+@pytest.mark.slow
 def test_error_has_traceback_only_with_debug(run: Run) -> None:
     plain = run("status", "missing", "--json")
     result = run("status", "missing", "--json", "--debug")

@@ -61,6 +61,7 @@ def test_each_outage_is_alerted_once_and_in_time_in_any_phase_of_the_schedule(
         web.run_while_healthy()
 
 
+@pytest.mark.slow
 def test_brief_interruption_is_not_alerted_however_often_a_run_sees_it(web: AlertedCluster) -> None:
     for _ in range(3):
         web.run_while_stopped(8)
@@ -68,6 +69,7 @@ def test_brief_interruption_is_not_alerted_however_often_a_run_sees_it(web: Aler
     assert (web.receive_subjects(), web.receive_event_types()) == ([], [])
 
 
+@pytest.mark.slow
 def test_slow_start_is_timed_from_the_stop_before_it(web: AlertedCluster) -> None:
     web.run_while_stopped(12)
     assert web.receive_subjects() == []
@@ -75,6 +77,7 @@ def test_slow_start_is_timed_from_the_stop_before_it(web: AlertedCluster) -> Non
     assert web.receive_subjects() == [web.down_subject]
 
 
+@pytest.mark.slow
 def test_new_cluster_that_does_not_start_is_alerted_after_the_grace_period(
     local: LocalArbiter, cluster: Cluster
 ) -> None:
@@ -86,6 +89,7 @@ def test_new_cluster_that_does_not_start_is_alerted_after_the_grace_period(
     assert web.receive_subjects() == [web.down_subject]
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("has_request", [False, True])
 def test_stopped_service_is_alerted_without_a_second_grace_period(
     web: AlertedCluster, has_request: bool
@@ -100,6 +104,7 @@ def test_stopped_service_is_alerted_without_a_second_grace_period(
     assert web.receive_subjects() == [web.down_subject]
 
 
+@pytest.mark.slow
 def test_failover_sends_no_alert_if_node_died_long_after_its_last_report(
     web: AlertedCluster,
 ) -> None:

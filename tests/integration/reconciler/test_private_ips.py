@@ -65,7 +65,7 @@ def network(new_cluster: Any) -> Network:
     return Network(new_cluster())
 
 
-@pytest.mark.slow_after_first
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("action", "hosts"), [("assign", [30, 70]), ("unassign", [40]), ("unassign", [40, 60])]
 )

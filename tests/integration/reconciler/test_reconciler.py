@@ -67,6 +67,7 @@ class TestDeployedFunction:
             is None
         )
 
+    @pytest.mark.slow
     def test_aws_error_fails_run_and_is_counted_as_unchecked(self, aws: AwsEmulator) -> None:
         aws.faults.set("error", principal="Reconciler", operation="DescribeAddresses", status=500)
         invocation = aws.invoke("Reconciler", {})
@@ -151,6 +152,7 @@ class TestReadiness:
             local_reconciler.cluster.snapshot.nodes[n2.instance_id].interface_id == n2.interface_id
         )
 
+    @pytest.mark.slow
     def test_stale_ec2_data_right_after_move_is_not_drift(
         self, aws: AwsEmulator, local_reconciler: LocalReconciler, cluster: Cluster
     ) -> None:
@@ -162,6 +164,7 @@ class TestReadiness:
         local_reconciler.run_after_reports(cluster.runs("n1"), cluster.stands_by("n2"))
         assert cluster.address.decision.rule == "drift"
 
+    @pytest.mark.slow
     def test_drift_is_repaired_before_the_holder_notices_it(
         self, local_reconciler: LocalReconciler, cluster: Cluster
     ) -> None:
@@ -169,6 +172,7 @@ class TestReadiness:
         local_reconciler.run_after_reports(cluster.runs("n1"), cluster.stands_by("n2"))
         assert (cluster.world.holder(), local_reconciler.problems) == ("n1", "")
 
+    @pytest.mark.slow
     def test_unrepaired_drift_is_reported_with_interface_from_ec2(
         self, local_reconciler: LocalReconciler
     ) -> None:
@@ -184,6 +188,7 @@ class TestReadiness:
             f"EC2 showed it on {interface} 0 s ago."
         )
 
+    @pytest.mark.slow
     def test_address_that_lost_its_tag_is_still_checked(
         self, aws: AwsEmulator, local_reconciler: LocalReconciler
     ) -> None:
@@ -227,6 +232,7 @@ class TestAwsFailures:
 
 
 class TestWithoutReports:
+    @pytest.mark.slow
     def test_interrupted_move_is_resumed(
         self, local_reconciler: LocalReconciler, cluster: Cluster, local: LocalArbiter
     ) -> None:

@@ -70,6 +70,7 @@ def test_retired_cluster_returns_when_its_address_is_tagged_again(
     }
 
 
+@pytest.mark.slow
 def test_untagged_address_is_retired_when_nodes_report_its_resource_deleted(
     after_tag_removal: LocalReconciler,
 ) -> None:

@@ -38,6 +38,7 @@ def node(local_reconciler: LocalReconciler, name: str) -> Node:
 
 
 class TestNodeSync:
+    @pytest.mark.slow
     def test_untagged_node_outside_corosync_is_removed_and_its_reports_are_rejected(
         self, ec2: Any, local_reconciler: LocalReconciler
     ) -> None:
@@ -129,6 +130,7 @@ class TestNodeSync:
         assert first_log.count("Node changed in EC2") == 1
         assert str(local_reconciler.local.telemetry).count("Node changed in EC2") == 1
 
+    @pytest.mark.slow
     def test_nodes_own_elastic_ip_is_logged_and_tracked_until_disassociated(
         self, ec2: Any, local_reconciler: LocalReconciler
     ) -> None:
@@ -147,6 +149,7 @@ class TestNodeSync:
         local_reconciler.run_once(1)
         assert node(local_reconciler, "n2").own_elastic_ips == {}
 
+    @pytest.mark.slow_after_first
     @pytest.mark.parametrize("mode", ["throttle", "error", "refuse"])
     def test_nodes_are_kept_and_move_is_resumed_when_describe_instances_fails(
         self, aws: AwsEmulator, ec2: Any, local_reconciler: LocalReconciler, mode: Any

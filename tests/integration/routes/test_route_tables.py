@@ -90,6 +90,7 @@ def test_invalid_tag_value_is_reported(
     assert expected in tagged_addresses(routes, cluster)[VIP].tag_errors
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("destination", ["pl-1;reboot", "fd00::1%$(reboot)/128"])
 def test_destination_with_shell_syntax_is_reported_without_its_text(
     ec2: Any, cluster: Cluster, routes: RouteProvider, destination: str
@@ -113,6 +114,7 @@ def test_move_fails_and_skips_tables_that_are_untagged_or_tagged_for_another_clu
     assert cluster.world.route_targets("eip") == {first: "n1", second: "n1", third: "n2"}
 
 
+@pytest.mark.slow
 def test_disassociate_keeps_routes_and_associate_recreates_deleted_routes(
     ec2: Any, cluster: Cluster, routes: RouteProvider
 ) -> None:

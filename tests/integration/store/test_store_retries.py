@@ -105,6 +105,7 @@ class TestClientRetry:
             "a new call is not a retry"
         )
 
+    @pytest.mark.slow
     def test_recognizes_its_own_commit_after_a_concurrent_report(
         self,
         subject: Subject,

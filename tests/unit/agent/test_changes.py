@@ -43,6 +43,7 @@ def test_cancel_removes_the_ban_during_a_transition_without_a_promotable_clone()
     assert node.run(2).changes == [END]
 
 
+@pytest.mark.slow
 def test_cancel_with_a_promotable_clone_waits_for_an_idle_dc() -> None:
     node = build_move()
     node.request(None)
@@ -51,6 +52,7 @@ def test_cancel_with_a_promotable_clone_waits_for_an_idle_dc() -> None:
     assert node.run(1).changes == [END]
 
 
+@pytest.mark.slow
 def test_change_waits_for_120_seconds_at_most_and_inherits_no_earlier_wait() -> None:
     node = build_move()
     node.request(None)
@@ -67,6 +69,7 @@ def test_target_removes_the_ban_after_10_seconds_without_aws() -> None:
     assert node.run(3).changes == [END]
 
 
+@pytest.mark.slow
 def test_other_node_keeps_the_ban_if_it_loses_aws_before_it_sees_the_request() -> None:
     node = Node("n1").run(1)
     node.is_dc_idle = False
@@ -137,6 +140,7 @@ def test_holder_writes_its_preference_once_and_again_if_a_merge_replaces_it() ->
     assert node.run(1).changes == [PREFER_N1, PREFER_N1]
 
 
+@pytest.mark.slow
 def test_preference_is_written_only_when_ec2_has_moved_the_ip() -> None:
     node = Node(fencing=False)
     node.lose()
@@ -147,6 +151,7 @@ def test_preference_is_written_only_when_ec2_has_moved_the_ip() -> None:
     assert node.run(2).changes == [PREFER_N1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["isolated", "arbiter down"])
 def test_old_holder_does_not_restore_its_preference_from_a_stale_grant(fault: str) -> None:
     """The other node may have taken the IP meanwhile, with or without the arbiter."""
@@ -193,6 +198,7 @@ def test_preference_is_removed_if_it_is_not_needed(has_fencing: bool) -> None:
     assert node.run(30).changes == [SetPreference("eip", "")]
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize(("holder", "count"), [(N1, 1), (N2, 0)])
 def test_only_one_ip_of_a_service_determines_the_preference(holder: str, count: int) -> None:
     node = Node("n1", fencing=False, resources=("eip", "eip2"))

@@ -123,6 +123,7 @@ BLOCKERS: dict[str, Callable[[Node], object]] = {
 }
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("reason", BLOCKERS)
 def test_blocked_request_fails_without_a_change(reason: str) -> None:
     node = Node()
@@ -153,7 +154,7 @@ def test_request_waits_for_a_slow_scheduler() -> None:
     assert (node.run(10).run(1).changes[:1], get_progress(node)) == ([BEGIN], "moving")
 
 
-@pytest.mark.slow_after_first
+@pytest.mark.slow
 @pytest.mark.parametrize("simulation_seconds", [0.1, 8])
 def test_move_begins_after_120_seconds_in_a_cluster_that_is_never_idle(
     simulation_seconds: float,

@@ -18,6 +18,7 @@ def test_untrusted_value_cannot_forge_a_line(
     assert capsys.readouterr().err == '<4>Task failed  reason="a\\n<3>b\\u001b"\n'
 
 
+@pytest.mark.slow
 def test_steady_state_logs_nothing(capsys: pytest.CaptureFixture[str]) -> None:
     node = Node("n1").run(30)
     capsys.readouterr()

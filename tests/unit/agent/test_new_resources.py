@@ -26,6 +26,7 @@ def poll(node: Node, **states: str) -> ServiceInstance:
     return service.get_instance("n1", "eip")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("state", ["stopped", "starting", "failed"])
 def test_added_resource_does_not_interrupt_the_service(state: str) -> None:
     node = Node("n1").run(1)

@@ -62,7 +62,7 @@ def test_resource_is_restarted_until_a_monitor_has_had_time_to_run(
     assert get_state(node.run(SLACK_SECONDS), active) == "running"
 
 
-@pytest.mark.slow_after_first
+@pytest.mark.slow
 @INTERVALS
 @NODES
 def test_crash_loop_is_one_interruption_until_a_monitor_has_passed(
@@ -82,6 +82,7 @@ def test_crash_loop_is_one_interruption_until_a_monitor_has_passed(
     assert get_service(node).interrupted_for_ms == 0
 
 
+@pytest.mark.slow_after_first
 @INTERVALS
 def test_occasional_crashes_are_no_crash_loop(interval: int) -> None:
     node = Node("n1").run(1)
@@ -155,6 +156,7 @@ def test_new_agent_ignores_an_old_failure(interval: int) -> None:
     assert node.resource.failed_resource == "app"
 
 
+@pytest.mark.slow_after_first
 @INTERVALS
 def test_new_agent_waits_for_the_rest_of_the_interval_after_a_slow_start(interval: int) -> None:
     node = Node("n1")
@@ -164,6 +166,7 @@ def test_new_agent_waits_for_the_rest_of_the_interval_after_a_slow_start(interva
     assert get_state(node.run(SLACK_SECONDS)) == "running"
 
 
+@pytest.mark.slow
 def test_failover_ends_a_crash_loop_but_the_new_node_must_pass_a_monitor() -> None:
     node = start_crash_loop(300)
     node.place(n2="started")

@@ -89,6 +89,7 @@ def test_fencing_states_are_reported_only_while_the_view_is_reliable() -> None:
     assert node.run(1).report.fencing == {}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["x" * 300, "größe", "a:b", "数据库"])
 def test_report_is_valid_whatever_a_resource_is_called(name: str) -> None:
     node = Node()

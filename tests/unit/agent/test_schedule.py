@@ -79,6 +79,7 @@ def test_lasting_fault_makes_no_task_spin_or_starve(fault: str) -> None:
         assert (end - start) * 1000 <= earlier.next_report_within_ms + 1
 
 
+@pytest.mark.slow
 def test_claim_slows_down_after_30_seconds_and_speeds_up_when_a_peer_is_lost() -> None:
     node = Node().run(1)
     node.place(n1="started")
@@ -157,6 +158,7 @@ def test_prediction_for_a_move_is_replaced_when_the_request_ends() -> None:
     assert node.run(15).resource.could_run is True
 
 
+@pytest.mark.slow
 def test_prediction_is_repeated_during_an_endless_transition() -> None:
     node = Node().run(5)
     node.errors[Task.SCHEDULER] = ClusterError("timed out")

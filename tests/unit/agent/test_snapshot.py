@@ -75,6 +75,7 @@ def test_stop_is_presumed_if_pacemaker_was_shutting_down_and_managed_the_resourc
     assert node.run(11).resource.is_presumed_stopped is is_stopped
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize(
     ("stopped", "has_polled", "is_stopped"),
     [("eip", False, True), ("app", False, True), ("other", False, False), ("app", True, False)],
@@ -96,6 +97,7 @@ def test_resource_is_presumed_stopped_if_pacemaker_has_never_run() -> None:
     assert node.run(1).resource.is_presumed_stopped
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("is_denied", [True, False])
 def test_resource_is_not_presumed_stopped_if_pacemaker_has_never_been_readable(
     is_denied: bool,
@@ -169,6 +171,7 @@ def test_report_shows_whether_running_resource_is_unmanaged(mode: Mode) -> None:
     assert service.is_unmanaged == (mode is Mode.UNMANAGED)
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("app", ["stopped", "failed", "unpromoted", "starting", "stopping"])
 def test_survivor_keeps_claiming_and_reports_how_long_its_service_is_down(app: str) -> None:
     node = Node("n2").run(1)

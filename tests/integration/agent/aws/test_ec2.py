@@ -89,6 +89,7 @@ def test_slow_lookup_succeeds(aws: AwsEmulator, ec2: Ec2Client, world: World) ->
     assert fault.hits
 
 
+@pytest.mark.slow
 def test_elastic_ip_of_terminated_instance_is_on_no_interface(
     aws: AwsEmulator, ec2: Ec2Client, world: World
 ) -> None:
@@ -119,6 +120,7 @@ def test_missing_route_is_an_error_and_is_not_created(
     assert ec2.locate(address) == {"", *get_interfaces(world, "n2")}
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("parameter", ["DestinationIpv6CidrBlock", "DestinationPrefixListId"])
 def test_route_to_ipv6_address_or_prefix_list_moves(
     aws: AwsEmulator, ec2: Ec2Client, world: World, parameter: str
@@ -138,6 +140,7 @@ def test_route_to_ipv6_address_or_prefix_list_moves(
     assert world.holder("vip") == "n1", "the tables' other routes must not change"
 
 
+@pytest.mark.slow
 def test_only_a_running_instance_is_running(aws: AwsEmulator, ec2: Ec2Client, world: World) -> None:
     instance_id = world.nodes["n1"].instance_id
     assert ec2.is_running(instance_id)
@@ -147,6 +150,7 @@ def test_only_a_running_instance_is_running(aws: AwsEmulator, ec2: Ec2Client, wo
     assert not ec2.is_running("i-0123456789abcdef0")
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize(
     ("resource", "actions"),
     [
@@ -167,6 +171,7 @@ def test_check_needs_each_permission_and_moves_nothing(
             check_access(*arguments)
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("resource", ["eip", "vip"])
 def test_read_check_makes_only_reads_and_fails_without_the_policy(
     aws: AwsEmulator, ec2: Ec2Client, world: World, resource: str
@@ -200,6 +205,7 @@ def test_call_uses_the_other_endpoint_if_the_preferred_one_is_unreachable(
     assert world.holder("eip") == "n2"
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize(
     ("status", "body"),
     [

@@ -45,6 +45,7 @@ class FixedCredentials:
         return KEYS
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("partition", PARTITIONS["partitions"], ids=lambda p: p["id"])
 @pytest.mark.parametrize("service", [*SERVICES, "ec2"])
 def test_urls_match_botocore_in_every_partition(partition: dict[str, Any], service: str) -> None:
@@ -345,6 +346,7 @@ def test_slow_server_gets_the_full_read_timeout(node: FakeNode) -> None:
     assert 0.5 < time.monotonic() - started_at < 3
 
 
+@pytest.mark.slow_after_first
 @pytest.mark.parametrize("service", SERVICES)
 def test_dualstack_url_and_signing_scope_match_botocore(
     monkeypatch: pytest.MonkeyPatch, service: str
