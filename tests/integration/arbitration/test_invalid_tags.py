@@ -176,7 +176,6 @@ class TestNodeTags:
         local_reconciler.run_once(1)
         assert node(cluster, "n2").tag_errors == ""
 
-    @pytest.mark.slow
     def test_claimant_without_the_private_ip_is_looked_up_again(
         self, ec2: Any, local: LocalArbiter, cluster: Cluster
     ) -> None:

@@ -200,13 +200,24 @@ def run_scenario(
     return stack.exchanges
 
 
+@pytest.mark.parametrize(
+    "variants",
+    [
+        pytest.param(["random"], id="random"),
+        pytest.param(list(VARIANTS), id="all", marks=pytest.mark.slow),
+    ],
+)
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_cli_requests_responses_and_exit_status_are_unchanged_by_noise(
-    name: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+    name: str,
+    variants: list[str],
+    capsys: pytest.CaptureFixture[str],
+    monkeypatch: pytest.MonkeyPatch,
+    tmp_path: Path,
 ) -> None:
     monkeypatch.setenv("EIP_ARBITER_CONFIG", str(tmp_path / "missing"))
     expected = run_scenario(SCENARIOS[name], None, capsys)
-    for variant, wording in VARIANTS.items():
-        noise = Noise(wording)
+    for variant in variants:
+        noise = Noise(VARIANTS[variant])
         assert run_scenario(SCENARIOS[name], noise, capsys) == expected, variant
         assert {"message", "HistoryEntry"} <= noise.replaced.keys()
