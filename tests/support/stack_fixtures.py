@@ -42,7 +42,10 @@ if TYPE_CHECKING:
 _numbers = itertools.count(1)
 NewCluster = Callable[..., Cluster]
 needs_dynamodb = pytest.mark.parametrize("each_store", ["dynamodb"], indirect=True)
-"""Exempts a test that uses the table or a Lambda function from its module's `each_store`."""
+"""Runs a test only on DynamoDB, although its module uses the fixture `each_store`.
+
+Use this marker if the test accesses the table directly, or invokes a Lambda function.
+"""
 
 
 @pytest.fixture(scope="module")

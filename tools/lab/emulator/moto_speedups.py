@@ -40,7 +40,7 @@ def _cache_action_names(module: Any) -> None:
 
 
 def _cache_client_methods(creator: Any) -> None:
-    """Create the methods of each service's clients once. Each new emulator needs many clients."""
+    """Build botocore's API methods once for each AWS service, instead of once for each client."""
     original = creator._create_methods
     methods: dict[str, dict[str, Any]] = {}
 
