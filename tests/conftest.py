@@ -13,13 +13,16 @@ import pytest
 
 from tests.support.lambda_fork_server import ForkedProcess
 from tests.support.profiles import register_profiles
+from tools.lab import GC_THRESHOLDS
 from tools.lab.cluster.sandbox import set_session_priority
 from tools.lab.emulator import runtime
 
 register_profiles()
 pytest.register_assert_rewrite("tests.cluster.harness")
 runtime.start_process = ForkedProcess  # type: ignore[assignment]
-gc.set_threshold(500_000)  # The imports and the collection create many objects, but little garbage.
+# The imports and the collection create many objects, but little garbage.
+# `pytest_collection_finish` restores the thresholds before the first test.
+gc.set_threshold(500_000)
 
 TESTS = Path(__file__).parent
 FAST_FOLDERS = ("unit", "integration", "simulation")
@@ -74,8 +77,9 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 
 def pytest_collection_finish() -> None:
-    """Keep the garbage collector from scanning the imported modules again and again."""
+    """Keep the garbage collector's pauses short, because they also stop the AWS emulator."""
     gc.freeze()
+    gc.set_threshold(*GC_THRESHOLDS)
 
 
 def pytest_sessionfinish() -> None:

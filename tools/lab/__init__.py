@@ -14,4 +14,7 @@ sys.path += CLI_PATHS
 
 # Moto and botocore keep about a million long-lived objects. With the default thresholds, the
 # garbage collector scans them repeatedly, and each scan stalls the AWS emulator.
-gc.set_threshold(10_000, 5, 1_000)
+# Do not raise the first threshold. At 500,000, single collections took almost 2 s, and the Lambda
+# functions wait only 1 s for DynamoDB.
+GC_THRESHOLDS = (10_000, 5, 1_000)
+gc.set_threshold(*GC_THRESHOLDS)
