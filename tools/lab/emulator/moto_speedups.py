@@ -1,8 +1,9 @@
 """Patches that make moto and botocore faster without changing any request or response.
 
 The tests spend more CPU time in moto than in the product. The patches depend on the pinned
-versions, so keep only those that save about 3 % or more of the integration tests' CPU time. The
-machine's speed varies, so run the tests with and without a patch at the same time to measure that.
+versions, so keep only those that prevent a timeout, or that save about 3 % or more of the
+integration tests' CPU time. The machine's speed varies, so run the tests with and without a patch
+at the same time to measure that.
 """
 
 # ruff: noqa: SLF001 - moto has no public hooks for these changes
@@ -19,6 +20,7 @@ from moto.core.parse import BaseJSONParser
 from moto.core.serialize import BaseJSONSerializer
 from moto.dynamodb.comparisons import ConditionExpressionParser
 from moto.dynamodb.parsing import expressions
+from moto.sns.models import Subscription
 
 _CACHED_EXPRESSIONS = 4096
 
@@ -30,6 +32,7 @@ def install() -> None:
     _cache_condition_trees(ConditionExpressionParser)
     _pass_attribute_values_through(BaseJSONParser, BaseJSONSerializer)
     _cache_client_methods(ClientCreator)
+    _share_signing_key(Subscription)
     # If awscrt is installed, botocore signs with it, which is slower for small requests.
     auth.AUTH_TYPE_MAPS["v4"] = auth.SigV4Auth
 
@@ -50,6 +53,16 @@ def _cache_client_methods(creator: Any) -> None:
         return dict(methods[model.service_name])  # Botocore adds to the result.
 
     creator._create_methods = create_methods
+
+
+def _share_signing_key(subscription_class: Any) -> None:
+    """Generate one RSA key in advance, and sign all SNS messages with it.
+
+    Moto generates a key for each subscription during its first `Publish` call. That can take longer
+    than a Lambda function waits for SNS, and the function's retry would send a duplicate email.
+    """
+    key = subscription_class.private_key(None)
+    subscription_class.private_key = lambda _subscription: key
 
 
 def _cache_expressions(condition_parser: Any, update_module: Any) -> None:
