@@ -1,6 +1,7 @@
 """The lifecycle of a stack on MiniStack, with the real SAM CLI in a fresh copy of the project.
 
-Deployments are slow, so the tests share one copy and one stack, and must run in file order.
+Deployments are slow, so the tests share one copy and one stack, and must run in file order. CI and
+`make soak` run different tests, so a nightly test must not depend on a test without that marker.
 """
 
 from __future__ import annotations
@@ -81,6 +82,12 @@ def check(result: subprocess.CompletedProcess[str]) -> str:
 def replace_text(path: Path, old: str, new: str) -> None:
     assert old in path.read_text()
     path.write_text(path.read_text().replace(old, new, 1))
+
+
+def set_runbook_url(template: Path, url: str) -> None:
+    """Change the variable of all functions, whether or not an earlier test has changed it."""
+    (line,) = re.findall(r"RUNBOOK_URL: .*", template.read_text())
+    replace_text(template, line, f"RUNBOOK_URL: {url}")
 
 
 @contextlib.contextmanager
@@ -262,9 +269,7 @@ def test_deploy_without_new_build_applies_edits_and_keeps_data_and_parameters(
     before = aws.list_resources(NAME)
     # By default, SAM would deploy this copy of the template, which any earlier build has left.
     assert (project / ".aws-sam/build/template.yaml").exists()
-    replace_text(
-        project / "template.yaml", "RUNBOOK_URL: !Ref RunbookUrl", f"RUNBOOK_URL: {RUNBOOK}"
-    )
+    set_runbook_url(project / "template.yaml", RUNBOOK)
     for module in (project / "layers/core/python").rglob("*.py"):
         module.write_text(module.read_text().replace("unknown cluster", "edited cluster"))
 
@@ -303,12 +308,13 @@ def test_second_stack_shares_no_settings_or_resources(aws: Emulator, project: Pa
 
 
 @pytest.mark.nightly
+@pytest.mark.usefixtures("first_deployment")
 def test_failed_update_rolls_back_and_can_be_retried(aws: Emulator, project: Path) -> None:
     """The update adds a bus whose name is in use, after it has changed the functions."""
     aws.client("events").create_event_bus(Name="taken")
     before, urls = aws.list_resources(NAME), get_runbook_urls(aws, NAME)
     template = project / "template.yaml"
-    replace_text(template, RUNBOOK, "https://example.org/new")
+    set_runbook_url(template, "https://example.org/new")
     bus = "  Taken:\n    Type: AWS::Events::EventBus\n    DependsOn: [Arbitration, Api]\n"
     bus += "    Properties: {Name: taken}\n"
     with edit_temporarily(template, "\nResources:\n", f"\nResources:\n{bus}"):
