@@ -30,6 +30,8 @@ from tools.lab.systemd_container import SYSTEMD, SystemdContainer
 pytestmark = pytest.mark.timeout(600)
 
 PLAYBOOK = "- {hosts: web, become: true, roles: [eip_arbiter.cluster.eip_agent]}"
+# The role starts with the node whose Ansible worker responds first. With one worker, that is n1.
+IN_INVENTORY_ORDER = "--forks=1"
 OUTPUTS = {"BusName": "bus", "TableName": "table", "FunctionUrl": "none", "NodePolicyArn": "arn"}
 AWS_RESPONSES = {
     "Stacks": [
@@ -131,7 +133,7 @@ def test_check_mode_reports_the_installation_and_changes_nothing(site: Site) -> 
 def test_failed_installation_leaves_the_next_node_alone(site: Site) -> None:
     obstacle = site.nodes[0].path("/usr/lib/eip-agent")
     obstacle.touch()
-    assert "installation failed" in site.play(status=2)
+    assert "installation failed" in site.play(IN_INVENTORY_ORDER, status=2)
     obstacle.unlink()
     assert not site.nodes[1].path("/usr/lib/eip-agent").exists()
 
@@ -165,7 +167,7 @@ def test_mistake_on_one_node_changes_no_node(site: Site, name: str, value: Any, 
 
 def test_failed_setup_leaves_the_next_node_alone(site: Site) -> None:
     site.script_setup("1", "2")
-    assert list_changed(site.play(state="active", status=2)) == []
+    assert list_changed(site.play(IN_INVENTORY_ORDER, state="active", status=2)) == []
     assert site.read("cat /run/calls") == ["setup", ""]
 
 
