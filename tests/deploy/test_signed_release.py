@@ -73,6 +73,7 @@ def test_documented_commands_verify_release_and_detect_tampering(
     (commands,) = re.findall(r"```\n(gpg --import .*?)```", page, re.DOTALL)
     user = tmp_path / "user"
     user.mkdir(mode=0o700)
+    (user / "gpg.conf").write_text("no-autostart\n")  # A gpg-agent would outlive the test.
     monkeypatch.setenv("GNUPGHOME", str(user))
     download = shutil.copytree(signed_release, tmp_path / "downloaded")
 
