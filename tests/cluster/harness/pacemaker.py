@@ -66,7 +66,9 @@ class Pacemaker:
 
     def is_idle(self) -> bool:
         """Return True if there is a DC, and it has no transition in progress."""
-        return "S_IDLE" in self.run('crmadmin --status "$(crmadmin -qD)" 2>&1 || true')
+        # During a failover, crmadmin can wait for a response that never arrives.
+        query = 'timeout 10 crmadmin --status "$(timeout 10 crmadmin -qD)"'
+        return "S_IDLE" in self.run(f"{query} 2>&1 || true")
 
     def favor_in_elections(self, node: str) -> None:
         """Make a node win the next DC election, without restarting anything.
