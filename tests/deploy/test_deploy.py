@@ -85,7 +85,7 @@ def replace_text(path: Path, old: str, new: str) -> None:
 
 
 def set_runbook_url(template: Path, url: str) -> None:
-    """Change the variable of all functions, whether or not an earlier test has changed it."""
+    """Set the environment variable RUNBOOK_URL in the template, whatever its current value."""
     (line,) = re.findall(r"RUNBOOK_URL: .*", template.read_text())
     replace_text(template, line, f"RUNBOOK_URL: {url}")
 
