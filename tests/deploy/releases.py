@@ -15,8 +15,8 @@ from tests import ROOT
 from tests.deploy.emulator import SAM
 from tests.support.prerequisites import require
 
-PREVIOUS_VERSION = "0.6.0"
-PREVIOUS_RELEASE = "1fa479fe"
+PREVIOUS_VERSION = "0.7.0"
+PREVIOUS_RELEASE = "c902b309"
 """The commit of that version."""
 _AUTHOR = ("-c", "user.name=test", "-c", "user.email=test@eip-arbiter.invalid")
 

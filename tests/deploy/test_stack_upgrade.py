@@ -11,7 +11,7 @@ from eip_arbiter import __version__
 from eip_arbiter.aws.dynamodb import DynamoDbStore
 
 from tests.deploy.emulator import Emulator, remove_unsupported_alarms, start_ministack
-from tests.deploy.releases import export_previous_release
+from tests.deploy.releases import PREVIOUS_VERSION, export_previous_release
 from tests.deploy.test_deploy import NAME, call_api, check
 from tests.docs.pages import read_blocks, split_commands
 from tests.support.builders import address, node
@@ -48,11 +48,11 @@ def test_stack_is_upgraded_and_rolled_back_without_replacing_a_resource(tmp_path
         assert history
         assert {"Table", "Bus"} <= resources.keys()
 
-        for checkout in (current, previous):
+        for checkout, version in ((current, __version__), (previous, PREVIOUS_VERSION)):
             deploy(aws, checkout)
             assert aws.describe_stack(NAME)["StackStatus"] == "UPDATE_COMPLETE"
             assert (list_lasting_resources(aws), aws.get_outputs(NAME)) == (resources, outputs)
             entries = call_api(aws, NAME, action="history", cluster="web")["entries"]
             assert all(entry in entries for entry in history)
             doctor = call_api(aws, NAME, action="doctor", cluster="web")
-            assert (__version__ in str(doctor)) == (checkout == current), doctor
+            assert f"The stack has version {version}" in str(doctor), doctor
