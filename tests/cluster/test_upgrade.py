@@ -117,6 +117,34 @@ def fail_over(cluster: Cluster) -> None:
     assert cluster.standby == node
 
 
+def set_up_previous_release(cluster: Cluster, previous: Path) -> None:
+    nodes = " ".join(f"--node {node.instance_id}" for node in cluster.world.nodes.values())
+    first_join = f"eip-arbiter join {CLUSTER_ID} --address 203.0.113.1 --resource {IP_RESOURCE}"
+    install_old = find_install_command(run_cli(cluster, previous, f"{first_join} {nodes}"))
+    for node in cluster.nodes:
+        install_agent(cluster, node, install_old, PREVIOUS_VERSION)
+    cluster.run_setup(cluster.active)
+    cluster.wait_until_ready()
+
+
+@scenario("web", migrates_from="awseip", downtime_seconds=50, moves=4, restarts=4)
+def test_cli_moves_the_service_with_a_stack_of_the_other_release(
+    cluster: Cluster, previous: Path
+) -> None:
+    set_up_previous_release(cluster, previous)
+    for cli_source, stack_source in ((ROOT, previous), (previous, ROOT)):
+        if stack_source == ROOT:
+            deploy(cluster, ROOT)
+        for command in ("switchover", "failover --force"):
+            target = cluster.standby
+            if "--force" in command:
+                cluster.set_standby_mode(target, "on")
+                cluster.wait(lambda: cluster.read_status()["state"] == "at_risk", "that is known")
+            run_cli(cluster, cli_source, f"eip-arbiter {command} {CLUSTER_ID} --to {target} --yes")
+            cluster.wait_until_ready()
+            assert cluster.active == target
+
+
 # n1 gets the new agent first, so the failover between the versions has one direction in each case.
 @scenario("hardened", migrates_from="awseip", downtime_seconds=20, moves=2, restarts=2)
 @scenario(
@@ -133,13 +161,7 @@ def test_cluster_of_previous_release_is_upgraded_and_rolled_back(
 ) -> None:
     events: list[Any] = []
     cluster.aws.events.subscribe(lambda _bus, event: events.append(event))
-    nodes = " ".join(f"--node {node.instance_id}" for node in cluster.world.nodes.values())
-    first_join = f"eip-arbiter join {CLUSTER_ID} --address 203.0.113.1 --resource {IP_RESOURCE}"
-    install_old = find_install_command(run_cli(cluster, previous, f"{first_join} {nodes}"))
-    for node in cluster.nodes:
-        install_agent(cluster, node, install_old, PREVIOUS_VERSION)
-    cluster.run_setup(cluster.active)
-    cluster.wait_until_ready()
+    set_up_previous_release(cluster, previous)
 
     with expect_no_gap_and_no_alert(cluster, events):
         deploy(cluster, ROOT)

@@ -42,12 +42,20 @@ def test_request_is_left_to_the_agent_although_a_failover_would_not_work(
     assert local.request_failover(cluster, action=action)["outcome"] == "accepted"
 
 
-@pytest.mark.parametrize(("could_run", "codes"), [(False, ["may_stay_down"]), (True, [])])
-def test_forced_preview_warns_if_it_overrides_the_prediction(
-    cluster: Cluster, local: LocalArbiter, could_run: bool, codes: list[str]
+@pytest.mark.parametrize(
+    ("could_run", "force", "codes"),
+    [
+        (False, True, ["may_stay_down", "unchecked"]),
+        (False, False, ["may_stay_down"]),
+        (True, True, ["unchecked"]),
+        (True, False, []),
+    ],
+)
+def test_preview_warns_of_a_negative_prediction_and_of_every_forced_request(
+    cluster: Cluster, local: LocalArbiter, could_run: bool, force: bool, codes: list[str]
 ) -> None:
     report_prediction(cluster, local, could_run=could_run)
-    preview = local.request_failover(cluster, force=True, dry_run=True)
+    preview = local.request_failover(cluster, force=force, dry_run=True)
     assert [warning["code"] for warning in preview["warnings"]] == codes
 
 

@@ -173,3 +173,22 @@ def test_remove_node_refuses_a_node_of_a_cluster_in_another_stack(run: Run, web:
     result = run("remove-node", web.id, web.instance("n1"), "-y")
     assert (result.status, list_writes(web.aws, since)) == (ExitCode.REFUSED, [])
     assert "--stack production" in result.err
+
+
+def test_join_refuses_before_any_change_if_it_would_have_to_downgrade_an_agent(
+    run: Run, web: Cluster
+) -> None:
+    join_and_settle(run, web)
+    web.send(web.stands_by("n2", agent_version="99.0.0"))
+    web.aws.ssm.shells[web.instance("n2")] = run_on_node
+    since = web.aws.journal.now()
+    result = run(*join_args(web))
+    assert (result.status, list_writes(web.aws, since)) == (ExitCode.REFUSED, [])
+    assert run(*join_args(web, "--paste")).status == ExitCode.OK
+
+
+def test_join_plans_to_create_the_bucket_only_if_it_is_missing(run: Run, web: Cluster) -> None:
+    web.aws.faults.set("error", operation="GetBucketTagging", code="NoSuchBucket", status=404)
+    assert "create the private bucket" in run(*join_args(web)).err
+    web.aws.faults.clear()
+    assert "create the private bucket" not in run(*join_args(web)).err
