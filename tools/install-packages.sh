@@ -14,6 +14,8 @@ packages="$packages fence-agents mariadb-server nginx postgresql python3-boto3 p
 packages="$packages redis-server resource-agents-paf"
 # The agent's packages
 packages="$packages gnupg lintian man-db rpm rpmlint"
+# The oldest Ansible that the role supports
+packages="$packages ansible-core"
 # The tests on other Debian releases
 packages="$packages debootstrap"
 # The dashboard's browser tests

@@ -139,6 +139,19 @@ def wait_for_status(environment: Environment, state: str, active_node: str) -> N
     environment.cluster.wait_until(has_status, f"{state} on {active_node}", WAIT_SECONDS)
 
 
+def leave(environment: Environment, user: Terminal) -> None:
+    """Follow docs/leave.md in a cluster that has never had a resource agent for its IP."""
+    usual, on_workstation = read_blocks("leave.md", "Remove a cluster")
+    (with_option,) = read_blocks("leave.md", "If there is no resource agent to restore")
+    assert "Nothing was changed" in user.run_on_node("n2", f"! {usual.text.strip()}")
+    for node in ("n2", "n1"):
+        assert "nothing moves its floating IP" in user.run_on_node(node, with_option.text)
+    time.sleep(30)  # As the page requires.
+    user.run_on_workstation(on_workstation.text)
+    for node in environment.cluster.nodes:
+        user.run_on_node(node, "sudo /usr/lib/eip-agent/uninstall")
+
+
 def test_tutorial_leads_from_two_instances_to_a_failover(instances: Environment) -> None:
     add_role, add_rules, associate = read_blocks(PAGE, "1. Prepare the instances")
     install, create_cluster = read_blocks(PAGE, "2. Create the cluster")
@@ -179,6 +192,9 @@ def test_tutorial_leads_from_two_instances_to_a_failover(instances: Environment)
         assert get_hostname(instances, "n2") in user.run_on_workstation(f"set +e\n{check.text}")
         user.run_on_node("n2", start_node.text)
         wait_for_status(instances, "ok", "n2")
+
+        leave(instances, user)
+        assert get_hostname(instances, "n2") in user.run_on_workstation("curl http://203.0.113.1/")
 
     moves = world.moves("nginx")
     assert [move.principal for move in moves] == ["operator", "Arbitration"]

@@ -8,10 +8,12 @@ from pathlib import Path
 from eip_agent import __version__
 
 from tests import ROOT
-from tests.deploy.releases import clone_working_tree, run_git
+from tests.deploy.releases import clone_working_tree, read_output, run_git
 from tests.support.prerequisites import require
 
-PROGRAMS = ROOT / ".venv-e2e/bin"
+PROGRAMS_BY_AGE = {"oldest": Path("/usr/bin"), "current": ROOT / ".venv-e2e/bin"}
+"""The folder of each Ansible that the tests run. Debian 12 has the same version as RHEL 9."""
+OLDEST_VERSION = "2.14"
 GIT_ADDRESS = "https://git.example.com/eip-arbiter.git"
 """The documentation's placeholder, which Git redirects to a local repository."""
 
@@ -28,13 +30,23 @@ def write_program(path: Path, script: str) -> None:
     path.chmod(0o755)
 
 
-def prepare_control_node(home: Path, init_pids: Mapping[str, int]) -> dict[str, str]:
+def find_programs(age: str) -> Path:
+    """Return a folder in `PROGRAMS_BY_AGE`, after checking that it has the right Ansible."""
+    folder = PROGRAMS_BY_AGE[age]
+    require(f"{folder}/ansible (.ci/run installs it)", available=(folder / "ansible").exists())
+    is_oldest = f"[core {OLDEST_VERSION}." in read_output(folder / "ansible-galaxy", "--version")
+    require(f"the {age} ansible-core in {folder}", available=is_oldest == (age == "oldest"))
+    return folder
+
+
+def prepare_control_node(home: Path, init_pids: Mapping[str, int], age: str) -> dict[str, str]:
     """Fill a home directory, and return the environment variables for Ansible and Git.
 
     `home/repository` has the working tree under the current version's tag. The inventory has the
     group `web`, with a host for each entry of `init_pids`. `home/bin` is first on the PATH.
+    `age` is a key of `PROGRAMS_BY_AGE`.
     """
-    require(".venv-e2e (make .venv-e2e/.ok)", available=PROGRAMS.exists())
+    programs = find_programs(age)
     repository = clone_working_tree(home / "repository")
     run_git("tag", "--force", f"v{__version__}", cwd=repository)
     (home / ".gitconfig").write_text(f'[url "{repository}"]\ninsteadOf = {GIT_ADDRESS}\n')
@@ -46,7 +58,7 @@ def prepare_control_node(home: Path, init_pids: Mapping[str, int]) -> dict[str, 
     return {
         "HOME": str(home),
         "TMPDIR": str(home / "tmp"),
-        "PATH": f"{home}/bin:{PROGRAMS}:/usr/bin",
+        "PATH": f"{home}/bin:{programs}:/usr/bin",
         "LANG": "C.UTF-8",
         "ANSIBLE_GATHERING": "explicit",
         "ANSIBLE_INVENTORY": str(home / "inventory"),
