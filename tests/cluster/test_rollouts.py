@@ -73,6 +73,10 @@ def test_failed_plays_leave_a_cluster_that_fails_over(
         for _ in range(2):
             expect_undo(cluster, workstation.run(f"! ansible-playbook site.yml -e '{dead_proxy}'"))
 
+        settings = {"endpoint_url": cluster.aws.endpoint_url, "resources": "nginx"}
+        no_ip = json.dumps({"eip_agent_settings": settings})
+        expect_undo(cluster, workstation.run(f"! ansible-playbook site.yml -e '{no_ip}'"))
+
         make_daemon_crash(tmp_path / "repository")
         workstation.publish_next_version()
         workstation.pin(__version__, NEXT_VERSION)

@@ -27,7 +27,7 @@ mount --bind /dev "$1/root/dev"
 echo ready
 exec sleep infinity
 """
-_SYSTEMCTL = '#!/bin/sh\necho "$@" >> /run/systemctl.calls\n'
+_SYSTEMCTL = '#!/bin/sh\necho "$@" >> /run/systemctl.calls\n[ "$1" != is-active ]\n'
 
 
 class OverlayContainer:
@@ -77,7 +77,7 @@ class OverlayContainer:
         return run_in_container(enter, command, check=check)
 
     def fake_systemd(self) -> None:
-        """Make systemd appear to be running, with a `systemctl` that only records its calls."""
+        """Make systemd appear to run, with a `systemctl` that records calls but starts nothing."""
         self.path("/run/systemd/system").mkdir(parents=True)
         self.path("/usr/bin/systemctl").unlink(missing_ok=True)
         self.path("/usr/bin/systemctl").write_text(_SYSTEMCTL)
