@@ -24,7 +24,7 @@ from tools.source_tree import ROOT
 
 RUN = f"{os.path.relpath(sys.executable, ROOT)} -m"
 PYTEST = f"{RUN} pytest"
-PARALLEL = "-n 4 --dist loadfile --no-loadscope-reorder"
+PARALLEL = "-n 4"
 
 # The test paths come last in each pytest command, so that `run_command` can replace them.
 FIXED_PARTS = {

@@ -57,6 +57,7 @@ def migrate_and_fail_over(log: Path) -> None:
     wait_until_served("n1")
     assert "n1 gets" in run("eip-arbiter history web")
     run("power-on n2; node-shell n2 systemctl is-active eip-agent pacemaker")
+    wait_until(lambda: "| Subject: " in log.read_text(), log)
 
 
 @pytest.mark.real_cluster(outside=True)

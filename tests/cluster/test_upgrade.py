@@ -173,6 +173,7 @@ def test_cluster_of_previous_release_is_upgraded_and_rolled_back(
     assert read_versions(cluster)["n2"] == PREVIOUS_VERSION
     with expect_no_gap_and_no_alert(cluster, events):
         install_agent(cluster, "n2", install_new, __version__)
+        cluster.wait_until_ready()  # The restarted agent has yet to check for obstacles.
         assert __version__ in run_cli(cluster, ROOT, f"eip-arbiter doctor {CLUSTER_ID}")
 
     with expect_no_gap_and_no_alert(cluster, events):

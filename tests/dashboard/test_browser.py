@@ -130,8 +130,11 @@ def test_demo_shows_a_failover_after_the_active_node_is_powered_off(
     browser.get(demo)
     wait_for_text(browser, "no obstacle to a failover")
     active, standby = active_node(browser)
+    wait_for_text(browser, f"The client is served by {active}. Last gap: none.")
     press(browser, f"Power off {active}")
     eventually(lambda: active_node(browser)[0] == standby)
+    served = rf"The client is served by {standby}\. Last gap: ([0-9.]+) s\."
+    assert float(eventually(lambda: re.search(served, text(browser)))[1]) > 1
     wait_for_text(browser, f"Power on {active}", f"{active} stopped reporting")
     press(browser, f"Power on {active}")
     wait_for_text(browser, "no obstacle to a failover", f"Power off {active}")

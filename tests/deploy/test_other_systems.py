@@ -80,7 +80,7 @@ def test_unsupported_python_is_refused_and_the_suggested_retry_works(
     for name in ("dev", "sam"):
         (project / f"tools/requirements/{name}.txt").touch()
     programs.mkdir()
-    for name in ("echo", "make", "touch"):
+    for name in ("echo", "make", "mkdir", "rmdir", "touch"):
         (programs / name).symlink_to(str(shutil.which(name, path=os.defpath)))
     (programs / "python3.13").symlink_to(Path(sys.executable).resolve())
     fake_python = programs / "python3"

@@ -63,7 +63,7 @@ def _start_server() -> socket.socket:
             stdin=theirs.fileno(),
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
-            env={"LANG": "en_US.UTF-8"},
+            env={"LANG": "en_US.UTF-8", "HOME": "/tmp"},  # noqa: S108 - as in Lambda
         )
     return ours
 

@@ -52,6 +52,7 @@ The test deletes its stacks at the end, and also after an error or Ctrl-C. Befor
 the stacks' events and the logs in dist/acceptance/, without credentials.
 
 Requirements:
+  A sandbox account, not one that runs production, because the test creates IAM roles and policies
   A region without important clusters, in which EC2 has an IPv6 endpoint
   Free quota for 4 vCPUs, 2 Elastic IPs and 1 VPC
   Administrator credentials that are valid for two hours

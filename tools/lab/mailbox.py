@@ -2,16 +2,22 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import re
 import subprocess
 import sys
+import textwrap
+import threading
 import uuid
+from collections.abc import Iterator
 from dataclasses import dataclass
 
-from tools.lab import CLI_PATHS
+from tools.lab import CLI_PATHS, ISOLATION_VARIABLES
 from tools.lab.emulator.cloud import AwsEmulator
+
+_POLL_INTERVAL_SECONDS = 0.5
 
 
 @dataclass(frozen=True)
@@ -30,6 +36,11 @@ class Email:
     def headlines(self) -> list[str]:
         """The first line of each section. One email can contain several notifications."""
         return [section.partition("\n")[0] for section in self.text.split("\n\n----\n\n")]
+
+    def format_quotation(self) -> str:
+        """Return the subject and the text, indented for a terminal."""
+        lines = textwrap.indent(f"Subject: {self.subject}\n\n{self.text}", "    | ", lambda _: True)
+        return re.sub(r"(?m) +$", "", lines.rstrip())
 
 
 class Mailbox:
@@ -55,10 +66,30 @@ class Mailbox:
         return emails
 
 
+@contextlib.contextmanager
+def print_alerts(aws: AwsEmulator) -> Iterator[None]:
+    """Print each alert that the stack sends during the block, within a second."""
+    mailbox, stopped = Mailbox(aws), threading.Event()
+
+    def print_repeatedly() -> None:
+        while not stopped.wait(_POLL_INTERVAL_SECONDS):
+            for email in mailbox.receive():
+                print(f"\nThe arbiter has sent an alert:\n{email.format_quotation()}\n", flush=True)
+
+    thread = threading.Thread(target=print_repeatedly, daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        stopped.set()
+        thread.join()
+
+
 def run_cli_process(aws: AwsEmulator, *arguments: str) -> subprocess.CompletedProcess[str]:
     """Run `eip-arbiter` in a subprocess with an operator's credentials."""
     key, secret = aws.credentials("operator")
     environment = {
+        **ISOLATION_VARIABLES,
         "PATH": os.environ["PATH"],
         "PYTHONPATH": os.pathsep.join(CLI_PATHS),
         "AWS_ENDPOINT_URL": aws.endpoint_url,

@@ -21,6 +21,7 @@ from tests.cluster.harness.stock_agents import POLICY_NAME
 from tests.cluster.harness.variants import VARIANTS, start_cluster
 from tools.lab.cluster import sandbox
 from tools.lab.deployment import CLUSTER_ID
+from tools.lab.mailbox import print_alerts
 from tools.real_demo import shells
 from tools.real_demo.commands import Commands
 
@@ -94,8 +95,11 @@ def main() -> None:
         Commands(cluster).serve(shells.SOCKET)
         shells.install(cluster)
         print(_format_instructions(cluster, stock_agent, pid), flush=True)
-        cluster.timeline.start_section("A client sends ten requests per second. Changes follow.")
-        threading.Event().wait()
+        cluster.timeline.start_section(
+            "A client sends ten requests per second. Its changes and all alerts follow."
+        )
+        with print_alerts(cluster.aws):
+            threading.Event().wait()
 
 
 if __name__ == "__main__":

@@ -22,7 +22,7 @@ from tests import ROOT
 from tools.lab.__main__ import main
 from tools.lab.cluster.protocol import ClusterError
 from tools.lab.demo.results import format_verdict
-from tools.lab.demo.scenarios import Demo
+from tools.lab.demo.scenarios import AWSEIP_IN_OUTAGE, AWSEIP_IN_PARTITION, Demo
 
 pytestmark = pytest.mark.timeout(240)
 
@@ -61,6 +61,22 @@ def test_default_output_shows_the_effect_on_clients_without_internal_terms(tmp_p
     assert values["planned-stop"]["term"] < values["power-loss"]["term"]
     assert values["split-brain"]["moves"] == values["split-brain"]["downtime_seconds"] == 0
     assert values["aws-outage"]["moves"] == 0
+    assert output.count("By default, awseip would") == 2
+    assert output.count("| Subject: ") == 1
+    assert re.search(r"\| .*is at risk: the cluster is partitioned", output)
+
+
+@pytest.mark.parametrize(
+    ("sentence", "event"),
+    [
+        (AWSEIP_IN_PARTITION, "Partition and merge"),
+        (AWSEIP_IN_OUTAGE, "Credentials and EC2 API fail for 2 min"),
+    ],
+)
+def test_downtime_of_awseip_is_that_of_the_benchmark(sentence: str, event: str) -> None:
+    page = (ROOT / "docs/internals/benchmarks.md").read_text()
+    seconds_for_nginx = re.findall(rf"\|{event}: downtime\|\d+\|([0-9.]+)", page)[0]
+    assert f" {float(seconds_for_nginx):.0f} s of downtime" in sentence
 
 
 def test_node_moves_the_ip_while_the_arbiter_is_down(tmp_path: Path) -> None:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import http.client
+import socket
+import struct
 from collections.abc import Callable, Iterator
 from typing import Any
 from urllib.parse import urlencode
@@ -11,10 +13,12 @@ import pytest
 
 from tests import ROOT
 from tools.lab.cluster.protocol import ClusterError
+from tools.lab.demo.client import describe_client
 from tools.lab.demo.fault_panel import FaultPanel
 from tools.lab.demo.server import WidgetServer
 from tools.lab.demo.widget import render_with_forms, sanitize_widget
 from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.timeline import Event
 
 
 @pytest.fixture(scope="module")
@@ -162,3 +166,36 @@ def test_fault_panel_keeps_the_error_of_a_failed_action() -> None:
     panel.press("partition")
     panel.close(wait=True)
     assert panel.error == "timed out: n1 has stopped"
+
+
+def test_closed_tab_causes_no_traceback(
+    server: WidgetServer, capfd: pytest.CaptureFixture[str]
+) -> None:
+    port = server.server_address[1]
+    with socket.create_connection(("127.0.0.1", port)) as tab:
+        tab.setsockopt(
+            socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0)
+        )  # Send a reset.
+        tab.sendall(f"GET / HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\n\r\n".encode())
+    for _ in range(2):  # These requests take longer than the first one.
+        assert send_request(server)[0] == 200
+    assert "Traceback" not in capfd.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("changes", "expected"),
+    [
+        ({}, "The client has had no response yet."),
+        ({1: "n1"}, "The client is served by n1. Last gap: none."),
+        ({1: "n1", 5: ""}, "The client has had no response for 15 s."),
+        (
+            {1: "n1", 2: "", 6: "n2", 8: "", 9.5: "n1"},
+            "The client is served by n1. Last gap: 1.5 s.",
+        ),
+    ],
+)
+def test_client_is_described_with_its_node_and_its_last_gap(
+    changes: dict[float, str], expected: str
+) -> None:
+    events = [Event(at, "client", node, "") for at, node in changes.items()]
+    assert describe_client(events, now=20) == expected

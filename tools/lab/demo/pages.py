@@ -18,6 +18,7 @@ a{color:inherit}h1,h2{font-size:16px;margin:0 0 6px}p{margin:4px 0}
 .top p{margin:0}.end{margin-left:auto}
 .columns{display:flex;gap:16px;align-items:flex-start}
 #widget{flex:1 1 0;min-width:0}#faults{flex:0 0 190px}
+#client{margin:0 0 12px;padding:8px 12px;border:1px solid #8b95a1;border-radius:6px;font-weight:600}
 #widget form{display:inline}
 #faults form{margin:0 0 6px}#faults h2+p{margin-bottom:10px}#faults hr{border:0;margin:12px 0 0}
 #faults button{font:inherit;width:100%;min-height:34px;cursor:pointer;color:inherit;
@@ -31,7 +32,7 @@ const refresh = async () => {
   const response = await fetch(document.getElementById("widget").dataset.url).catch(() => null);
   if (!response || !response.ok) return;
   const fresh = new DOMParser().parseFromString(await response.text(), "text/html");
-  for (const id of ["widget", "faults"]) {
+  for (const id of ["client", "widget", "faults"]) {
     const before = document.getElementById(id), after = fresh.getElementById(id);
     if (!before || !after) continue;
     const controls = (part) => [...part.querySelectorAll("button")];
@@ -63,9 +64,18 @@ class PageState:
 
 
 def render_dashboard(
-    widget: Widget, widget_arn: str, state: PageState, panel: FaultPanel | None, nonce: str
+    widget: Widget,
+    widget_arn: str,
+    state: PageState,
+    panel: FaultPanel | None,
+    nonce: str,
+    *,
+    client: str = "",
 ) -> str:
-    """Render the widget, which refreshes every two seconds, next to the fault panel."""
+    """Render the widget, which refreshes every two seconds, next to the fault panel.
+
+    `client` is a line about the demo's client, which is not part of the real dashboard.
+    """
     fields = {k: v for k, v in state.get_form_fields().items() if k != "token"}
     refresh_url, other_theme = f"/?{urlencode(fields)}", "light" if state.dark else "dark"
     body = render_with_forms(widget, widget_arn, hidden_fields=state.get_form_fields())
@@ -73,8 +83,9 @@ def render_dashboard(
     switch = f'<a class="end" href="{theme_url}">Use {other_theme} theme</a>'
     note = f"<p>{_TITLE}: AWS is emulated and Pacemaker is simulated.</p>"
     panel_html = _render_fault_panel(panel, state) if panel else ""
+    client_html = f'<p id="client" role="status">{html.escape(client)}</p>' if client else ""
     return _render_document(
-        f'<div class="top">{note}{switch}</div><div class="columns">'
+        f'<div class="top">{note}{switch}</div>{client_html}<div class="columns">'
         f'<main id="widget" data-url="{html.escape(refresh_url)}">{body}</main>{panel_html}</div>'
         f'<script nonce="{nonce}">{_REFRESH_SCRIPT}</script>',
         state,

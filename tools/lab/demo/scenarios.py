@@ -19,6 +19,7 @@ from tools.lab.deployment import (
     fail_over,
     get_status,
 )
+from tools.lab.mailbox import Email, Mailbox
 from tools.lab.timeline import Event, Timeline
 
 _WAIT_SECONDS = 45.0
@@ -26,6 +27,15 @@ _FIRST_START_SECONDS = 120.0
 """The first move of the IP waits for cold starts, which are slow on a busy machine."""
 _HEARTBEAT_WAIT_SECONDS = 11.0
 _OUTAGE_SECONDS = 6.0
+# These figures are from docs/internals/benchmarks.md, and a test compares them.
+AWSEIP_IN_PARTITION = (
+    "By default, awseip would move the IP to {standby} and restart the service at the merge, "
+    "which cost 11 s of downtime in our benchmark"
+)
+AWSEIP_IN_OUTAGE = (
+    "By default, awseip would stop the service as soon as its monitor failed to call AWS, "
+    "which cost 113 s of downtime in our benchmark of a two-minute outage"
+)
 
 
 class Demo:
@@ -186,6 +196,27 @@ class Demo:
             f"the service on {self.active} is not restarted",
         )
 
+    def show_alert(self, mailbox: Mailbox, text: str) -> None:
+        """Wait for an alert that contains a text, and add it to the timeline.
+
+        The reconciler's schedule would add up to a minute, so this method also runs the reconciler.
+        The problem's grace period still applies.
+        """
+        matches: list[Email] = []
+
+        def has_arrived() -> bool:
+            time.sleep(1.0)
+            self.aws.invoke("Reconciler", {})
+            matches.extend(email for email in mailbox.receive() if text in email.text)
+            return bool(matches)
+
+        self.expect_eventually(has_arrived, f"an alert contains '{text}'")
+        for email in matches[:1]:
+            self.log(
+                "The grace period has ended. The demo runs the arbiter's check, which is due once "
+                f"a minute, and gets this alert:\n{email.format_quotation()}"
+            )
+
     def count_aws_calls(self) -> Counter[str]:
         """Count the arbiter's AWS calls since the fault, by operation."""
         calls = self.aws.journal.calls(since=self.started_at, principal="Arbitration")
@@ -266,6 +297,7 @@ def _power_off_active_node(demo: Demo) -> None:
 
 
 def _partition(demo: Demo) -> None:
+    mailbox = Mailbox(demo.aws)
     with demo.expect_no_interruption():
         demo.announce_fault(f"The network between {demo.active} and {demo.standby} fails")
         demo.cluster.partition(demo.standby)
@@ -281,12 +313,13 @@ def _partition(demo: Demo) -> None:
             "the arbiter detects the split-brain",
         )
         demo.log(f"The arbiter keeps the IP on {demo.active}, which is still serving")
-        time.sleep(_OUTAGE_SECONDS)
+        demo.log(AWSEIP_IN_PARTITION.format(standby=demo.standby))
+        demo.show_alert(mailbox, "split-brain")
         demo.expect(len(demo.deployment.running_on()) == len(demo.cluster.nodes), "both nodes run")
         demo.log("The network is repaired")
         demo.cluster.heal()
         demo.expect_recovery(demo.active)
-    demo.log(f"Pacemaker has stopped the second instance of the service, on {demo.standby}")
+    demo.log(f"Pacemaker has stopped the second copy of the service, on {demo.standby}")
 
 
 def _block_aws_on_all_nodes(demo: Demo) -> None:
@@ -294,6 +327,7 @@ def _block_aws_on_all_nodes(demo: Demo) -> None:
         demo.announce_fault("Both nodes lose their connection to AWS")
         for node in demo.cluster.nodes:
             demo.cluster.block_aws(node, "refuse")
+        demo.log(AWSEIP_IN_OUTAGE)
         time.sleep(_OUTAGE_SECONDS)
         demo.expect(demo.deployment.running_on() == [demo.active], f"{demo.active} keeps serving")
         for node in demo.cluster.nodes:

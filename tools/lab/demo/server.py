@@ -5,10 +5,13 @@ from __future__ import annotations
 import http.server
 import json
 import secrets
+import sys
 import threading
+import time
 from typing import TYPE_CHECKING, Any, Self
 from urllib.parse import parse_qs, urlencode, urlsplit
 
+from tools.lab.demo.client import describe_client
 from tools.lab.demo.fault_panel import FaultPanel
 from tools.lab.demo.pages import PageState, render_dashboard
 from tools.lab.demo.widget import sanitize_widget
@@ -17,6 +20,7 @@ from tools.lab.emulator.server import explain_bind_errors
 if TYPE_CHECKING:
     from tools.lab.cluster.protocol import Cluster
     from tools.lab.emulator.cloud import AwsEmulator
+    from tools.lab.timeline import Timeline
 
 LOOPBACK = "127.0.0.1"
 _MAX_BODY_BYTES = 20_000
@@ -25,16 +29,24 @@ _MAX_BODY_BYTES = 20_000
 class WidgetServer(http.server.ThreadingHTTPServer):
     """Serves the dashboard to a local user, with a fault panel if a cluster is given.
 
+    If a timeline with a running client is given, the page also shows what that client sees.
+
     Other websites in the same browser must not be able to trigger actions. The server therefore
     accepts only loopback host names, and requires a CSRF token in every POST request.
     """
 
     daemon_threads = True
 
-    def __init__(self, aws: AwsEmulator, port: int = 0, cluster: Cluster | None = None) -> None:
+    def __init__(
+        self,
+        aws: AwsEmulator,
+        port: int = 0,
+        cluster: Cluster | None = None,
+        timeline: Timeline | None = None,
+    ) -> None:
         with explain_bind_errors(LOOPBACK, port):
             super().__init__((LOOPBACK, port), _Handler)
-        self.aws = aws
+        self.aws, self._timeline = aws, timeline
         self.token = secrets.token_urlsafe()
         self.fault_panel = FaultPanel(cluster) if cluster else None
         self._thread = threading.Thread(target=self.serve_forever, daemon=True)
@@ -67,7 +79,14 @@ class WidgetServer(http.server.ThreadingHTTPServer):
         widget = sanitize_widget(str(markup))
         state = PageState(state.token, state.dark, json.dumps(widget.get_form_fields()))
         arn = self.aws.functions.get("ReadOnlyApi").spec.arn
-        return render_dashboard(widget, arn, state, self.fault_panel, nonce)
+        timeline = self._timeline
+        client = describe_client(timeline.since(0, "client"), time.monotonic()) if timeline else ""
+        return render_dashboard(widget, arn, state, self.fault_panel, nonce, client=client)
+
+    def handle_error(self, request: Any, client_address: Any) -> None:
+        """Print the exception, unless the user has closed the tab during a request."""
+        if not isinstance(sys.exc_info()[1], ConnectionError):
+            super().handle_error(request, client_address)
 
 
 class _Handler(http.server.BaseHTTPRequestHandler):

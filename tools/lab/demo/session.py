@@ -15,14 +15,16 @@ from tools.lab.demo.scenarios import SCENARIOS, Demo
 from tools.lab.demo.server import LOOPBACK, WidgetServer
 from tools.lab.deployment import CLUSTER_ID, ROOT, Deployment, simulated_deployment
 from tools.lab.emulator.server import explain_bind_errors
-from tools.lab.timeline import Verbosity
+from tools.lab.mailbox import print_alerts
+from tools.lab.timeline import Timeline, Verbosity
 
 _READY_TIMEOUT_SECONDS = 120.0
 _INTRODUCTION = """\
 EIP Arbiter demo
 
-Two nodes, n1 and n2, share an Elastic IP. The Lambda functions and the node
-agents are the real code. AWS is emulated and Pacemaker is simulated.
+Two nodes, n1 and n2, share an Elastic IP. EIP Arbiter moves it, in place of the
+resource agent awseip. The Lambda functions and the node agents are the real
+code. AWS is emulated and Pacemaker is simulated.
 
 Starting the cluster..."""
 _CONCLUSION = """
@@ -88,7 +90,7 @@ def serve(port: int, aws_port: int) -> None:
     for number in (port, aws_port):
         with explain_bind_errors(LOOPBACK, number):
             socket.create_server((LOOPBACK, number)).close()
-    with _start_cluster(aws_port) as deployment:
+    with _start_cluster(aws_port) as deployment, print_alerts(deployment.aws):
         deployment.world.add_internet_route(has_ipv6=True)
         aws, doctor = deployment.aws, {"action": "doctor", "cluster": CLUSTER_ID}
 
@@ -123,11 +125,16 @@ def serve(port: int, aws_port: int) -> None:
             "AWS_SECRET_ACCESS_KEY": secret,
             "EIP_ARBITER_STACK": aws.context.name,
         }
-        with WidgetServer(aws, port, deployment.cluster) as server:
+        timeline = Timeline(aws, deployment.world)
+        with (
+            timeline.run_client(deployment.probe_client),
+            WidgetServer(aws, port, deployment.cluster, timeline) as server,
+        ):
             print("\nTo use the CLI with this cluster, run in a new terminal:\n")
             print(f"  pipx install {shlex.quote(str(ROOT / 'cli'))}")
             for name, value in variables.items():
                 print(f"  export {name}={shlex.quote(value)}")
             print(f"  eip-arbiter status {CLUSTER_ID}")
-            print(f"\nOpen the dashboard: {server.url}\nPress Ctrl-C to stop the demo.", flush=True)
+            print(f"\nOpen the dashboard: {server.url}")
+            print("Alerts appear here. Press Ctrl-C to stop the demo.", flush=True)
             threading.Event().wait()

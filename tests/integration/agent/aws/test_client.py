@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import socket
 import time
+from unittest import mock
 
 import pytest
 from botocore.auth import SigV4Auth
@@ -42,7 +43,12 @@ def test_signature_matches_botocore(token: str | None) -> None:
 
 
 def test_dns_failure_and_refused_connection_have_different_error_kinds() -> None:
-    with pytest.raises(AwsError) as unresolved:
+    # A real lookup would send a query to the developer's resolver.
+    no_such_host = socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+    with (
+        mock.patch("socket.getaddrinfo", side_effect=no_such_host),
+        pytest.raises(AwsError) as unresolved,
+    ):
         HttpConnection("http://no-such-host.invalid", 0.5, 0.5).request("GET", "/", None, {})
     with socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
