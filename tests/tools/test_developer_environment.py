@@ -31,7 +31,7 @@ def test_guard_fails_a_test_that_ignores_the_refused_connection(host: str) -> No
 def test_offline_script_notices_a_connection_by_a_subprocess(host: str, status: int) -> None:
     require("root and nftables", available=os.geteuid() == 0 and bool(shutil.which("nft")))
     connect = f"import socket; socket.socket().connect_ex(('{host}', 80))"
-    command = [ROOT / "tools/offline.sh", sys.executable, "-c", connect]
+    command = [str(ROOT / "tools/offline.sh"), sys.executable, "-c", connect]
     assert subprocess.run(command, check=False, timeout=60).returncode == status
 
 
