@@ -138,7 +138,7 @@ def test_documented_commands_start_the_demo_and_perform_a_switchover(
     clone: Path, environment: dict[str, str], tmp_path: Path
 ) -> None:
     (install_cli,) = (block for block in read_blocks("getting-started.md") if block.mark == RUN)
-    start_demo, switch_over = read_blocks("deploy.md", "Run the demo")
+    start_demo, switch_over = read_blocks("demo.md", "Cause failures in a browser")
     shell, log = Shell(clone, environment), tmp_path / "demo.log"
     # Install the dependencies first, because the demo's network namespace has no internet access.
     shell.run("make --silent .venv/.lab")

@@ -35,6 +35,16 @@ def test_front_page_links_to_every_page(site: Path) -> None:
         assert f'href="{page.relative_to(ROOT).with_suffix(".html")}"' in front_page
 
 
+def test_committed_man_pages_match_their_markdown_source(site: Path, tmp_path: Path) -> None:
+    command = [sys.executable, "-m", "sphinx", "-q", "-W", "-b", "man", "-d", f"{site}/.doctrees"]
+    subprocess.run([*command, "-c", str(DOCS), str(ROOT), str(tmp_path)], check=True, timeout=300)
+    built, committed = (
+        {page.name: page.read_text() for page in directory.iterdir()}
+        for directory in (tmp_path, ROOT / "node_agent/man")
+    )
+    assert built == committed, "The man pages are outdated. Run: make docs"
+
+
 def test_linked_source_file_is_copied_into_the_site(site: Path) -> None:
     page = (site / "docs/security.html").read_text()
     (path,) = re.findall(r'href="\.\./(_downloads/\w+/service-control-policy\.json)"', page)

@@ -176,21 +176,22 @@ def test_sample_configuration_and_man_page_define_exactly_the_settings() -> None
     settings = {field.name for field in fields(Settings)}
     sample = (ROOT / "node_agent/etc/eip-agent.conf").read_text()
     assert set(re.findall(r"^#?([a-z0-9_]+) =", sample, re.MULTILINE)) == settings
-    page = (ROOT / "node_agent/man/eip-agent.conf.5").read_text()
-    entries = " ".join(re.findall(r"^\.TP\n\.BR? (.*)", page, re.MULTILINE))
+    page = (ROOT / "docs/man/eip-agent.conf.5.md").read_text()
+    entries = " ".join(re.findall(r"^(.*)\n: ", page, re.MULTILINE))
     assert set(re.findall(r"[a-z][a-z0-9_]+", entries)) == settings
 
 
 def test_man_page_defines_exactly_the_options_of_each_command(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    page = (ROOT / "node_agent/man/eip-agent.8").read_text().replace("\\-", "-")
-    commands = page.partition(".SH COMMANDS")[2].partition("\n.SH ")[0]
-    for section in commands.split("\n.SS ")[1:]:
+    page = (ROOT / "docs/man/eip-agent.8.md").read_text()
+    sections = page.partition("\n## Commands\n")[2].partition("\n## ")[0].split("\n### ")[1:]
+    assert sections
+    for section in sections:
         with pytest.raises(SystemExit):
             build_parser().parse_args([section.split()[0], "--help"])
         options = re.findall(r"^  (--[a-z-]+)", capsys.readouterr().out, re.MULTILINE)
-        documented = re.findall(r"^\.TP\n\.B[IR]? (--[a-z-]+)", section, re.MULTILINE)
+        documented = re.findall(r"^\*\*(--[a-z-]+)\*\*.*\n: ", section, re.MULTILINE)
         assert {*documented, "--config"} == set(options)
 
 

@@ -25,9 +25,11 @@ from tests.support.fake_fleet import (
     build_split_brain,
     build_unhealthy_clusters,
 )
+from tools.lab.demo.client import describe_client
 from tools.lab.demo.fault_panel import FaultPanel
 from tools.lab.demo.pages import PageState, render_dashboard
 from tools.lab.demo.widget import sanitize_widget
+from tools.lab.timeline import Event
 
 PICTURES = ROOT / "docs" / "images"
 # The site scales images to 736 pixels, so the text in a wider screenshot is hard to read.
@@ -53,13 +55,16 @@ def show(
     theme: str = "light",
     cluster: str = "",
     fault_panel: FaultPanel | None = None,
+    client: str = "",
 ) -> None:
     """Open a dashboard page in the browser, rendered as in the local demo."""
     event = {"cluster": cluster, "widgetContext": {"theme": theme}}
     widget = sanitize_widget(build_dashboard(clusters).render(event, f"{ARN}-Dashboard"))
     visit = PageState("a-token", dark=theme == "dark")
     file = folder / "page.html"
-    file.write_text(render_dashboard(widget, f"{ARN}-Dashboard", visit, fault_panel, "a-nonce"))
+    file.write_text(
+        render_dashboard(widget, f"{ARN}-Dashboard", visit, fault_panel, "a-nonce", client=client)
+    )
     width, height = size
     metrics = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": False}
     browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", metrics)
@@ -104,8 +109,15 @@ def main() -> None:
             save_screenshot(browser, "dashboard-cluster", "#widget")
             nodes: Any = _Nodes()
             broken = FaultPanel(nodes, active_faults={"partition"})
-            partitioned, size = build_fleet(build_split_brain("web")), (DEMO_WIDTH, 800)
-            show(browser, partitioned, folder, size=size, theme="dark", fault_panel=broken)
+            show(
+                browser,
+                build_fleet(build_split_brain("web")),
+                folder,
+                size=(DEMO_WIDTH, 800),
+                theme="dark",
+                fault_panel=broken,
+                client=describe_client([Event(at=0.0, kind="client", text="", node="n1")], 0.0),
+            )
             save_screenshot(browser, "demo", "body", margin=0)
         finally:
             browser.quit()

@@ -151,6 +151,17 @@ def test_readme_shows_the_downtime_of_nginx() -> None:
     assert "|Power loss|10.0 s|7.0 s|EIP Arbiter|" in readme
 
 
+def test_summary_of_nginx_ends_with_the_events_that_fencing_decides() -> None:
+    results = build_results({"awseip": build_runs(37), "EIP Arbiter": build_runs(36)})
+    runs = {"awseip": build_runs(10), "EIP Arbiter": build_runs(7)}
+    results["nginx"] = {"data": {"power-loss": runs}}
+    results["postgres"]["data"]["switchover"] = runs
+    assert downtime_tables.render_summary(results, "nginx").splitlines()[2:] == [
+        "|Power loss|10.0 s|7.0 s|EIP Arbiter|",
+        "|Power loss: PostgreSQL with fencing|37.0 s|36.0 s|About equal|",
+    ]
+
+
 @pytest.mark.parametrize(("seconds", "is_shown"), [(5, False), (10, True), (15, True)])
 def test_summary_omits_a_rare_event_only_if_arbiter_is_better(seconds: int, is_shown: bool) -> None:
     data = {"lambda-outage": {"awseip": build_runs(10), "EIP Arbiter": build_runs(seconds)}}

@@ -35,20 +35,31 @@ CASES = {
 }
 """The label of each event whose downtime is measured."""
 _COMMON_CASES = ("manual-move", "partition", "switchover", "power-loss")
+_FENCING_CASES = ("partition", "power-loss")
+"""The cases in which fencing decides the downtime, whichever solution moves the IP."""
 
 
 def render_summary(results: Mapping[str, Any], service: str) -> str:
     """Return one service's short table, with the median downtime and the most writes lost.
 
-    The table has the common events, and every event in which EIP Arbiter is not better.
+    The table has the common events, and every event in which EIP Arbiter is not better. The nginx
+    cluster has no fencing, so its table ends with the events that fencing changes.
     """
     titles, cases = _list_cases(results, service)
     common_labels = {CASES[name] for name in _COMMON_CASES}
-    rows = [
-        [label, *map(_format_summary, cells), _name_winner(cells)]
+    cases = [
+        (label, cells)
         for label, cells in cases
         if label in common_labels or _name_winner(cells) != ARBITER
     ]
+    if cases and service == "nginx":
+        fenced = results.get("postgres", {}).get("data", {})
+        cases += [
+            (f"{CASES[name]}: PostgreSQL with fencing", [fenced[name].get(t, []) for t in titles])
+            for name in _list_complete_cases(fenced)
+            if name in _FENCING_CASES
+        ]
+    rows = [[label, *map(_format_summary, cells), _name_winner(cells)] for label, cells in cases]
     titles = [title.replace("awseip", "`awseip`") for title in titles]
     return render_table(["Event", *titles, "Less downtime"], rows) if rows else ""
 
@@ -72,11 +83,16 @@ def _list_cases(
 ) -> tuple[list[str], list[tuple[str, list[Runs]]]]:
     """Return the titles of the solutions that have results, and each case's label and runs."""
     data = results.get(service, {}).get("data", {})
-    names = [name for name in CASES if data.get(name, {}).keys() >= {"awseip", ARBITER}]
+    names = _list_complete_cases(data)
     titles = [title for title in SOLUTIONS.values() if any(title in data[name] for name in names)]
     return titles, [
         (CASES[name], [data[name].get(title, []) for title in titles]) for name in names
     ]
+
+
+def _list_complete_cases(data: Mapping[str, Any]) -> list[str]:
+    """Return the names of the cases that both `awseip` and EIP Arbiter have run."""
+    return [name for name in CASES if data.get(name, {}).keys() >= {"awseip", ARBITER}]
 
 
 def _list_values(runs: Runs, measurement: str) -> list[Any]:

@@ -125,8 +125,8 @@ def _format_option(usage: str, text: str) -> str:
 
 def _read_agent_exit_codes() -> Iterator[Row]:
     """Yield each exit code and its meaning from the agent's man page."""
-    manual = (ROOT / "node_agent/man/eip-agent.8").read_text().replace(r"\-", "-")
-    section = manual.partition(".SH EXIT STATUS\n")[2].partition("\n.SH")[0]
-    for entry in section.split(".TP\n.B ")[1:]:
-        code, *lines = re.sub(r"(?m)^\.BR? (\S+) ?", r"`\1`", entry).splitlines()
-        yield code, " ".join(lines)
+    manual = (ROOT / "docs/man/eip-agent.8.md").read_text()
+    section = manual.partition("\n## Exit status\n")[2].partition("\n## ")[0]
+    for entry in section.strip().split("\n\n"):
+        code, _, meaning = entry.partition("\n: ")
+        yield code.strip("*"), " ".join(meaning.replace("**", "`").split())

@@ -36,7 +36,7 @@ def main() -> None:
         exit_code = error.exit_code
     except (click.Abort, KeyboardInterrupt):
         logger.debug("Command interrupted", exc_info=True)
-        note = f". Failover request {context.request_id} is still pending. Use `cancel` to stop it."
+        note = f". Request {context.request_id} is still pending. Use `cancel` to stop it."
         click.echo(f"\neip-arbiter: interrupted{note if context.request_id else ''}", err=True)
         exit_code = ExitCode.INTERRUPTED
     # A command that returns None has succeeded.

@@ -53,7 +53,7 @@ def test_accepted_request_is_recorded_before_its_grant(cluster: Cluster) -> None
         "eip",
     )
     assert accepted["message"] == (
-        f"failover request ops-1 was accepted: {cluster.public_ip} (eip) from n1 to n2, forced "
+        f"request ops-1 was accepted: {cluster.public_ip} (eip) from n1 to n2, forced "
         "(by alice: “kernel update”)"
     )
 
@@ -66,11 +66,11 @@ def test_entry_of_a_new_request_names_the_request_that_it_replaces(cluster: Clus
     move = f"{cluster.public_ip} (eip) from n1 to n2"
     assert (first["rule"], first["message"]) == (
         "switchover",
-        f"failover request ops-1 was accepted: {move}",
+        f"request ops-1 was accepted: {move}",
     )
     assert replaced["message"] == (
-        f"failover request ops-2 was accepted: {move}; "
-        "failover request ops-1 ended: it was replaced by ops-2 (by alice)"
+        f"request ops-2 was accepted: {move}; "
+        "request ops-1 ended: it was replaced by ops-2 (by alice)"
     )
 
 

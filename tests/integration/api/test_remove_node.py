@@ -80,7 +80,7 @@ class TestRemoveNode:
         }
         local.call_api({**request, "request_id": "ops-1"})
         before = cluster.table()
-        with pytest.raises(RefusedError, match=r"failover request ops-1 is moving .* to n2"):
+        with pytest.raises(RefusedError, match=r"request ops-1 is moving .* to n2"):
             remove_node(local, cluster, "n2")
         with pytest.raises(RefusedError, match="has no node 'n9'"):
             remove_node(local, cluster, "n9")

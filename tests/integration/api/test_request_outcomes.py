@@ -101,7 +101,7 @@ def test_outcome_is_unknown_when_the_history_cannot_be_read(
 ) -> None:
     local.switch_over(cluster)
     cluster.aws.faults.set("throttle", service="dynamodb", operation="Query")
-    assert send_request().startswith("unknown: the failover request has ended")
+    assert send_request().startswith("unknown: the request has ended")
     assert cluster.call_api("history")["outcome"] == "refused"
 
 

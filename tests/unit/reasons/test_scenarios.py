@@ -141,9 +141,7 @@ def test_every_message_is_one_line_that_names_the_address_or_request() -> None:
         address = scenario.state.addresses[scenario.resource]
         label = f"{address.ip} ({address.resource})"
         decision_message = scenario.expected.message
-        assert label in decision_message or "failover request ops-1 ended" in decision_message, (
-            scenario.name
-        )
+        assert label in decision_message or "request ops-1 ended" in decision_message, scenario.name
         assert "\n" not in decision_message
 
 
