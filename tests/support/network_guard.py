@@ -15,7 +15,7 @@ import pytest
 
 
 def is_local(host: str | bytes | None) -> bool:
-    """Return True if a host is this machine. No host at all means a listening socket."""
+    """Return True if `host` is this machine, or is empty, as it is for a listening socket."""
     name = host.decode() if isinstance(host, bytes) else host
     if not name or name == "localhost":
         return True
