@@ -18,6 +18,7 @@ from eip_agent import __version__
 from tests import ROOT
 from tests.cluster.harness import IP_RESOURCE
 from tests.cluster.harness.cluster import Cluster
+from tests.cluster.harness.procedures import allocate_ip
 from tests.cluster.harness.scenario import Case, scenario
 from tests.cluster.harness.terminal import Terminal, find_install_command
 from tests.cluster.harness.variants import VARIANTS, find_missing_packages, start_cluster
@@ -112,7 +113,6 @@ def fail_over(cluster: Cluster) -> None:
         cluster.power_off(node)
         cluster.wait_until_served(cluster.standby)
         cluster.rejoin()
-        cluster.start_agent(node)  # The node has no systemd that would do this.
     cluster.wait_until_ready()
     assert cluster.standby == node
 
@@ -132,6 +132,10 @@ def test_cli_moves_the_service_with_a_stack_of_the_other_release(
     cluster: Cluster, previous: Path
 ) -> None:
     set_up_previous_release(cluster, previous)
+    new_ip, ec2 = allocate_ip(cluster).public_ip, cluster.aws.client("ec2")
+    tags, options = ec2.describe_tags()["Tags"], f"--address {new_ip} --replace 203.0.113.1"
+    assert "Upgrade the stack" in run_cli(cluster, ROOT, f"! eip-arbiter join web {options}")
+    assert ec2.describe_tags()["Tags"] == tags
     for cli_source, stack_source in ((ROOT, previous), (previous, ROOT)):
         if stack_source == ROOT:
             deploy(cluster, ROOT)

@@ -37,13 +37,10 @@ class ClientNetwork:
         self._lock = threading.Lock()
         self._namespace = create_namespace()
         network.connect_client(_LINK, FIRST_HOST_NUMBER, self._namespace.pid)
-        if overlay := environment.world.overlays.get(resource):
-            self.address = overlay.ip
-        else:
-            self.address = environment.world.addresses[resource].public_ip
+        self.address = self._find_address()
+        if resource in environment.world.addresses:
             environment.at_boot.append(self._translate_elastic_ip)
-            for node in environment.cluster.nodes:
-                self._translate_elastic_ip(environment.cluster, node)
+            self._translate_on_all_nodes()
         self._target = self.address
         environment.aws.journal.subscribe(self._on_journal_entry)
         self._update_route()
@@ -65,6 +62,24 @@ class ClientNetwork:
         with self._lock, self._namespace:
             network.disconnect_client(_LINK)
             self._namespace.kill()
+
+    def follow_new_address(self) -> None:
+        """Use the floating IP that the `World` has now, as a client does after a DNS update."""
+        with self._lock:
+            network.set_client_route(self.pid, self.address, None)
+            self.address = self._find_address()
+        if self._resource in self._environment.world.addresses:
+            self._translate_on_all_nodes()
+        self._update_route()
+
+    def _find_address(self) -> str:
+        world = self._environment.world
+        overlay = world.overlays.get(self._resource)
+        return overlay.ip if overlay else world.addresses[self._resource].public_ip
+
+    def _translate_on_all_nodes(self) -> None:
+        for node in self._environment.cluster.powered_nodes:
+            self._translate_elastic_ip(self._environment.cluster, node)
 
     def _translate_elastic_ip(self, cluster: RealCluster, node: str) -> None:
         """Translate the Elastic IP to the node's private IP, as an internet gateway does."""

@@ -47,7 +47,7 @@ class Terminal:
 
     def run_on_workstation(self, script: str, **variables: str) -> str:
         """Run a script with the cluster's IDs instead of the examples, and return its output."""
-        aws, (n1, n2) = self.environment.aws, self.environment.world.nodes.values()
+        aws, (n1, n2, *_) = self.environment.aws, self.environment.world.nodes.values()
         if self.network:
             script = script.replace("203.0.113.1", self.network.address)
         script = script.replace("i-0123456789abcdef0", n1.instance_id)
