@@ -27,7 +27,7 @@ def create_table(cluster: Cluster) -> str:
 
 
 def use_tables(cluster: Cluster, *tables: str) -> None:
-    """Make the client depend on the routes of these tables, and wait until the arbiter has them."""
+    """Make the client depend on the routes of these tables, and wait until each has its route."""
     overlays = cluster.world.overlays
     overlays[IP_RESOURCE] = replace(overlays[IP_RESOURCE], tables=tables)
     cluster.run_reconciler()
@@ -45,11 +45,8 @@ def test_route_tables_are_added_and_removed(cluster: Cluster) -> None:
     """Each EC2 call that changes a route takes 1 s, as in all scenarios."""
     migrate(cluster, "--fallback")
     retired, kept = cluster.world.overlays[IP_RESOURCE].tables
-    prepared, unprepared, mailbox = (
-        create_table(cluster),
-        create_table(cluster),
-        Mailbox(cluster.aws),
-    )
+    prepared, unprepared = create_table(cluster), create_table(cluster)
+    mailbox = Mailbox(cluster.aws)
     with cluster.expect_no_gap(), expect_no_down(cluster):
         page = open_table_procedure(cluster, "Add a route table", prepared)
         page.run("aws ec2 create-route")
@@ -57,16 +54,20 @@ def test_route_tables_are_added_and_removed(cluster: Cluster) -> None:
         use_tables(cluster, retired, kept, prepared)
 
         page = open_table_procedure(cluster, "Stop using a route table", retired)
-        page.run("aws ec2 delete-tags")
-        page.run("eip-arbiter join")
         use_tables(cluster, kept, prepared)
+        page.run("aws ec2 delete-tags")
+        cluster.observe(10)  # The page allows a minute for EC2's lag, which is shorter in the lab.
+        page.run("eip-arbiter join")
+        cluster.run_reconciler()
     assert mailbox.receive() == []
 
     with cluster.expect_no_gap(), expect_no_down(cluster):
         page = open_table_procedure(cluster, "Add a route table", unprepared)
         page.run("eip-arbiter join", page.find("--fallback"))
         use_tables(cluster, kept, prepared, unprepared)
-    assert "Update routing_table of eip" in finish_chain(cluster)
+    tables = ",".join(sorted((kept, prepared, unprepared)))
+    assert f"Update routing_table of eip to {tables}." in finish_chain(cluster)
+    assert cluster.world.route_targets(IP_RESOURCE) == dict.fromkeys(tables.split(","), "n1")
 
 
 @scenario("overlay", migrates_from="aws-vpc-move-ip", downtime_seconds=220, moves=2, restarts=3)

@@ -139,6 +139,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
             return
         metadata = json.loads(self.server.metadata.read_text())
         path = self.path.partition("?")[0].removeprefix("/latest/").strip("/")
+        path = path.replace("//", "/")  # awseip relies on that after a MAC address from a listing.
         text = build_responses(metadata, time.time()).get(path)
         self._send(404, "") if text is None else self._send(200, text)
 
