@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import time
 
+from tests.cluster.harness.checks import MERGE_SECONDS, is_move_during_merge
 from tests.cluster.harness.cluster import Cluster
 from tests.cluster.harness.scenario import ONE_MOVE, scenario
 
@@ -68,6 +69,17 @@ def restart_active_agent(cluster: Cluster) -> None:
         cluster.start_agent(cluster.active)
 
 
+def list_disruptions(cluster: Cluster) -> tuple[list[tuple[float, str]], list[float]]:
+    """Return the time and the target of each move, and the time of each failed request."""
+    names = {node.instance_id: name for name, node in cluster.world.nodes.items()}
+    moves = cluster.world.moves(cluster.followed_resource, cluster.started_at)
+    attempts = cluster.client.list_attempts(cluster.started_at)
+    return (
+        [(move.at, names.get(move.to_instance, "")) for move in moves],
+        [attempt.at for attempt in attempts if attempt.node is None],
+    )
+
+
 def fail_over(cluster: Cluster) -> None:
     """Cut the active node's power, and wait until another node serves and has a new membership."""
     cluster.power_off(cluster.active)
@@ -98,19 +110,30 @@ def test_node_without_quorum_leaves_ip_on_a_node_whose_agent_is_dead(cluster: Cl
     fail_over(cluster)
 
 
-@scenario("clone", restarts=4)
+@scenario("clone", downtime_seconds=MERGE_SECONDS, moves=1, restarts=4)
 def test_short_partitions_leave_ip_on_a_node_whose_agent_is_dead(cluster: Cluster) -> None:
-    """Just before and after its loss of quorum, a node can show quorum as the only member."""
+    """Just before and after its loss of quorum, a node can show quorum as the only member.
+
+    The limits allow only the move during a merge that "Accepted limits" in the architecture page
+    describes. The active node has a running agent after such a move, so the scenario ends there.
+    """
     kill_active_agent(cluster)
     for node in 2 * [each for each in cluster.nodes if each != cluster.active]:
         cluster.partition(node)
         cluster.observe(7)
+        healed_at = time.monotonic()
         cluster.machines.heal()
         cluster.observe(12)
         # Pacemaker can record a failure if the partitions merge while the instance is stopping.
         cluster.run("crm_resource --cleanup")
         cluster.wait(lambda: cluster.has_expected_instances(cluster.active), "all instances run")
+        moves, failures = list_disruptions(cluster)
+        if moves or failures:
+            assert is_move_during_merge(moves, failures, node, healed_at), (moves, failures)
+            break
     restart_active_agent(cluster)
+    cluster.observe(5)
+    assert list_disruptions(cluster) == (moves, failures)
 
 
 @scenario("fenced-clone", has_control=True, restarts=1, fenced_nodes=1)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 
@@ -75,3 +75,23 @@ def list_evaluated_limits(measurements: Measurements, limits: Limits) -> set[str
     if not measurements.downtime_seconds:
         names.remove("downtime_seconds")
     return names if limits.downtime_seconds else names | {"no_gap"}
+
+
+MERGE_SECONDS = 10.0
+"""How long after the end of a partition a move or a failed request can be due to the merge."""
+
+
+def is_move_during_merge(
+    moves: Sequence[tuple[float, str]], failures: Sequence[float], node: str, healed_at: float
+) -> bool:
+    """Return True if the IP moved once, to a rejoining node, and only just after the partition.
+
+    Args:
+        moves: The time and the target node of each move since the scenario began.
+        failures: The times of the client's failed requests since then.
+        node: The node that was isolated.
+        healed_at: When the partition ended. All times are `time.monotonic()` seconds.
+    """
+    times = [*(at for at, _ in moves), *failures]
+    is_in_merge = all(healed_at <= at <= healed_at + MERGE_SECONDS for at in times)
+    return [target for _, target in moves] == [node] and is_in_merge

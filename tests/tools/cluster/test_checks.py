@@ -12,6 +12,7 @@ from tests.cluster.harness.checks import (
     Measurements,
     Violation,
     find_limit_violations,
+    is_move_during_merge,
     list_evaluated_limits,
 )
 from tests.cluster.harness.scenario import Case, KnownDefect, KnownDefectError
@@ -78,3 +79,29 @@ def test_only_the_named_check_counts_as_the_known_defect(
 def test_case_with_known_defect_raises_nothing_once_it_is_fixed() -> None:
     """The strict expected failure then fails the test, until its entry is removed."""
     Case("web", LIMITS, known_defect=DEFECT).raise_for([])
+
+
+HEALED_AT = 100.0
+
+
+def test_one_move_to_the_rejoining_node_just_after_a_partition_is_accepted() -> None:
+    assert is_move_during_merge([(102.0, "n2")], [102.1, 102.2], "n2", HEALED_AT)
+
+
+@pytest.mark.parametrize(
+    ("moves", "failures"),
+    [
+        pytest.param([(99.9, "n2")], [], id="move during the partition"),
+        pytest.param([(97.0, "n2"), (102.0, "n2")], [], id="move during and after the partition"),
+        pytest.param([(111.0, "n2")], [], id="late move"),
+        pytest.param([(102.0, "n3")], [], id="move to another node"),
+        pytest.param([(102.0, "n2"), (104.0, "n1")], [], id="two moves"),
+        pytest.param([(102.0, "n2")], [98.0], id="gap during the partition"),
+        pytest.param([(102.0, "n2")], [102.1, 115.0], id="long gap"),
+        pytest.param([], [102.0], id="gap without a move"),
+    ],
+)
+def test_other_disruptions_around_a_merge_are_rejected(
+    moves: list[tuple[float, str]], failures: list[float]
+) -> None:
+    assert not is_move_during_merge(moves, failures, "n2", HEALED_AT)
