@@ -18,10 +18,12 @@ from eip_agent import __version__
 from tests import ROOT
 from tests.cluster.harness import IP_RESOURCE
 from tests.cluster.harness.cluster import Cluster
-from tests.cluster.harness.procedures import allocate_ip
+from tests.cluster.harness.procedures import allocate_ip, leave, move_with_resource_agent
 from tests.cluster.harness.scenario import Case, scenario
 from tests.cluster.harness.terminal import Terminal, find_install_command
 from tests.cluster.harness.variants import VARIANTS, find_missing_packages, start_cluster
+from tests.cluster.test_change_ip import replace_ip
+from tests.cluster.test_change_pacemaker import change_ip_in_saved_definition
 from tests.deploy.releases import PREVIOUS_VERSION, export_previous_release
 from tests.docs.pages import read_blocks, split_commands
 from tests.support.prerequisites import require
@@ -190,3 +192,22 @@ def test_cluster_of_previous_release_is_upgraded_and_rolled_back(
         downgrade = find_documented_command("Roll back", "sudo sh")
         for node in cluster.nodes:
             install_agent(cluster, node, f"cd /usr/local; {downgrade}", PREVIOUS_VERSION)
+
+
+@scenario("web", migrates_from="awseip", downtime_seconds=70, moves=2, restarts=2)
+def test_replaced_ip_is_kept_after_a_rollback(cluster: Cluster, previous: Path) -> None:
+    """The agents have the previous version throughout."""
+    events: list[Any] = []
+    cluster.aws.events.subscribe(lambda _bus, event: events.append(event))
+    set_up_previous_release(cluster, previous)
+    deploy(cluster, ROOT)
+    old = cluster.world.addresses[IP_RESOURCE]
+    replace_ip(cluster, new := allocate_ip(cluster))
+    with expect_no_gap_and_no_alert(cluster, events):
+        deploy(cluster, previous)
+    fail_over(cluster)
+    assert set(read_versions(cluster).values()) == {PREVIOUS_VERSION}
+    cluster.run("! eip-agent setup --leave --yes", cluster.active)
+    change_ip_in_saved_definition(cluster, old, new)
+    leave(cluster)
+    move_with_resource_agent(cluster)

@@ -41,6 +41,7 @@ def list_parts(text: str) -> list[tuple[str, list[str]]]:
 
 def test_each_problem_has_one_complete_section_in_the_order_of_the_table() -> None:
     others = ["address-moved", "several-clusters", "arbiter-unreachable"]
+    others += ["stack-deleted", "table-emptied-or-restored"]
     anchors = [row.name for row in TABLE] + others
     parts = ["Meaning", "Diagnosis", "Mitigation"]
     assert list_parts(ALERT_SECTIONS) == [(anchor, parts) for anchor in anchors]
