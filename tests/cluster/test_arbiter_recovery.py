@@ -73,7 +73,10 @@ def test_cluster_fails_over_without_its_stack_and_joins_a_new_one(cluster: Clust
     cluster.rejoin()
     with cluster.expect_no_gap():
         deploy_new_stack(cluster)
-        install_agents(cluster, Procedure(cluster, PAGE, "Stack deleted").run("eip-arbiter join"))
+        page = Procedure(cluster, PAGE, "Stack deleted")
+        for node in cluster.nodes:
+            page.run_on_node(node, "sudo sed")
+        install_agents(cluster, page.run("eip-arbiter join"))
         cluster.wait_until_ready()
     assert "second-table" in cluster.run("cat /etc/eip-agent/eip-agent.conf")
     assert cluster.read_status()["fallback"]["state"] == "ready"

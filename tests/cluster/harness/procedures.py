@@ -167,7 +167,7 @@ def move_with_resource_agent(cluster: Cluster) -> None:
 
 
 def finish_chain(cluster: Cluster) -> str:
-    """Fail over, leave, and move the IP without EIP Arbiter. Return the result of `leave`."""
+    """Fail over, leave, and move the IP without the arbiter. Return what `leave` returns."""
     lose_power(cluster)
     output = leave(cluster)
     move_with_resource_agent(cluster)
