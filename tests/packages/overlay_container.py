@@ -107,3 +107,10 @@ class OverlayContainer:
         assert self._process is not None
         children = Path(f"/proc/{self._process.pid}/task/{self._process.pid}/children")
         return int(children.read_text().split()[0])
+
+
+def write_fake_program(machine: OverlayContainer, name: str, script: str) -> None:
+    """Replace the program at a path in the container with a shell script."""
+    machine.path(name).unlink(missing_ok=True)
+    machine.path(name).write_text(f"#!/bin/sh\n{script}\n")
+    machine.path(name).chmod(0o755)
