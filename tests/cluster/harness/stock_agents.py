@@ -8,6 +8,7 @@ agent is a copy of that fake under a name that EIP Arbiter does not know.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from functools import partial
 
 from tests.cluster.harness import IP_RESOURCE
 from tools.lab.cluster.network import AWS_INTERFACE
@@ -144,6 +145,7 @@ def _install_aws_cli(environment: Environment) -> str:
 
 STOCK_AGENTS: Mapping[str, Callable[[Environment], str]] = {
     "awseip": _prepare_awseip,
+    "default-awseip": partial(_prepare_awseip, api_delay_seconds=3),
     "tuned-awseip": _prepare_tuned_awseip,
     "aws-vpc-move-ip": _prepare_aws_vpc_move_ip,
     "eip": _prepare_fake_eip,
