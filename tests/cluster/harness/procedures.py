@@ -149,7 +149,7 @@ def expect_no_down(cluster: Cluster) -> Iterator[None]:
 
 
 def lose_power(cluster: Cluster) -> None:
-    """Let the active node lose power, and bring it back after the failover."""
+    """Power off the active node, and power it on again after the failover."""
     cluster.wait_until_ready()
     cluster.power_off(cluster.active)
     cluster.wait_until_served(*cluster.machines.powered_nodes)
@@ -159,7 +159,7 @@ def lose_power(cluster: Cluster) -> None:
 
 
 def move_with_resource_agent(cluster: Cluster) -> None:
-    """Require that the resource agent that leaving has restored moves the client's IP."""
+    """Check that the original resource agent moves the IP again after `setup --leave`."""
     cluster.ban(cluster.active)
     cluster.wait_until_served(*(node for node in cluster.nodes if node != cluster.active))
     cluster.wait_until_idle()
