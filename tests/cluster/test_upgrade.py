@@ -18,11 +18,18 @@ from eip_agent import __version__
 from tests import ROOT
 from tests.cluster.harness import IP_RESOURCE
 from tests.cluster.harness.cluster import Cluster
-from tests.cluster.harness.procedures import allocate_ip, leave, move_with_resource_agent
+from tests.cluster.harness.procedures import (
+    Procedure,
+    allocate_ip,
+    follow_new_ip,
+    leave,
+    move_with_resource_agent,
+    release_ip,
+)
 from tests.cluster.harness.scenario import Case, scenario
 from tests.cluster.harness.terminal import Terminal, find_install_command
 from tests.cluster.harness.variants import VARIANTS, find_missing_packages, start_cluster
-from tests.cluster.test_change_ip import replace_ip
+from tests.cluster.test_change_ip import RECOVER, describe_ip, replace_ip
 from tests.cluster.test_change_pacemaker import change_ip_in_saved_definition
 from tests.deploy.releases import PREVIOUS_VERSION, export_previous_release
 from tests.docs.pages import read_blocks, split_commands
@@ -211,3 +218,30 @@ def test_replaced_ip_is_kept_after_a_rollback(cluster: Cluster, previous: Path) 
     change_ip_in_saved_definition(cluster, old, new)
     leave(cluster)
     move_with_resource_agent(cluster)
+
+
+@scenario("web", migrates_from="awseip", downtime_seconds=150, moves=1, restarts=1)
+def test_released_ip_is_recovered_before_the_upgrade(cluster: Cluster, previous: Path) -> None:
+    set_up_previous_release(cluster, previous)
+    cluster.run_reconciler()  # Its first run can find a cluster only by the IP's tags.
+    ip, node = cluster.client.network.address, cluster.world.nodes[cluster.active]
+    release_ip(cluster)
+    cluster.wait(lambda: cluster.read_status()["state"] == "down", "the old stack notices")
+    commands = Procedure(cluster, *RECOVER, {"203.0.113.10": ip}).find("aws ec2 allocate-address")
+    allocate, join = commands.split("&&")
+    Terminal(cluster.environment, cluster.log).run_on_workstation(f"{allocate}\n")
+    recovered = describe_ip(cluster, ip)
+    values = {
+        "$ALLOCATION": recovered.allocation_id,
+        "$INTERFACE": node.interface_id,
+        "$PRIVATE_IP": node.private_ip,
+    }
+    Procedure(cluster, "runbook.md", "Arbiter unreachable", values).run("aws ec2 associate-address")
+    follow_new_ip(cluster, recovered)
+    with cluster.expect_no_gap():
+        cluster.run_reconciler()
+        cluster.wait(lambda: cluster.read_status()["state"] == "at_risk", "the outage has ended")
+        deploy(cluster, ROOT)
+        run_cli(cluster, ROOT, join.strip())
+        cluster.wait_until_ready()
+    fail_over(cluster)
