@@ -21,6 +21,7 @@ from tests.tools.acceptance.emulated_account import TIMING, EmulatedAccount
 from tests.tools.acceptance.test_full_run import parse_statuses
 from tools.acceptance.addresses import MAX_ASSOCIATE_SECONDS
 from tools.acceptance.checks import CHECKS, Check
+from tools.acceptance.deployment import AGENT_STATUS
 from tools.acceptance.run import Run
 from tools.acceptance.runner import ExitStatus, run_acceptance_test
 
@@ -64,8 +65,12 @@ def lose_events(account: EmulatedAccount) -> Iterator[None]:
 
 @contextlib.contextmanager
 def hide_caller_of_function_url(account: EmulatedAccount) -> Iterator[None]:
+    run = account.run
+    instance = run.get_instances()["n1"]
     with patch.object(account.aws.assumptions, "url_identifies_instance", new=False):
-        time.sleep(25)  # The agents use the function URL for every other heartbeat.
+        # An agent uses the function URL for every other heartbeat, and its status shows the error
+        # one heartbeat later.
+        assert TIMING.poll(lambda: "function_url" in run.nodes.run(instance, AGENT_STATUS).output)
         yield
 
 
