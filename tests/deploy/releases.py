@@ -16,8 +16,8 @@ from tests import ROOT
 from tests.deploy.emulator import SAM
 from tests.support.prerequisites import require
 
-PREVIOUS_VERSION = "0.8.0"
-PREVIOUS_RELEASE = "b9b5b06a"
+PREVIOUS_VERSION = "0.9.0"
+PREVIOUS_RELEASE = "4e13c8e2"
 """The commit of that version."""
 _AUTHOR = ("-c", "user.name=test", "-c", "user.email=test@eip-arbiter.invalid")
 

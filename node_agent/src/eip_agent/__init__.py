@@ -26,4 +26,4 @@ Terms, in addition to those of `eip_contract`:
 Names that end in `_at` are monotonic times in seconds.
 """
 
-__version__ = "0.9.0"
+__version__ = "0.10.0"
