@@ -1,0 +1,125 @@
+"""Plans the change of a resource's agent without a restart. This module runs no commands."""
+
+from __future__ import annotations
+
+import xml.etree.ElementTree as ET
+from collections.abc import Callable, Sequence
+
+from eip_contract.service import ServiceState
+
+from eip_agent.cluster import Cluster
+from eip_agent.pacemaker.cib import get_property
+from eip_agent.pacemaker.movers import uses_dummy_state_file
+from eip_agent.pacemaker.services import ClusterView
+from eip_agent.pacemaker.setup import (
+    NotReadyError,
+    OtherNodeError,
+    SetupError,
+    checks,
+    edits,
+)
+from eip_agent.pacemaker.setup.definitions import (
+    find_primitives,
+    get_agent,
+)
+from eip_agent.pacemaker.setup.edits import Marker, Patch, Plan, Probe
+
+WAIT_UNTIL_IDLE = ("crm_resource", "--wait", "--timeout=120s")
+
+
+def plan_swap(
+    plan: Plan,
+    view: ClusterView,
+    cluster: Cluster,
+    names: Sequence[str],
+    convert: Callable[[ET.Element], ET.Element],
+) -> None:
+    """Plan the swaps that this node can make, or the rest of an interrupted swap."""
+    cib, node = view.configuration.cib, cluster.node_name
+    if deletions := edits.list_marker_deletions(cib):
+        plan.changes.append("Delete the record of an interrupted setup.")
+        plan.commands += deletions
+    unfinished = edits.find_marker(cib)
+    if not names and not unfinished:
+        return
+    checks.check_membership(cluster)
+    others = [name for name in names if not unfinished or name not in unfinished.resources]
+    nodes = {name: _find_node(view, node, name) for name in others}
+    marker = unfinished or Marker(
+        node=node,
+        resources=[name for name in names if nodes[name] in (node, "")],
+        running=[name for name in names if nodes[name] == node],
+        previous_mode=get_property(cib, edits.MAINTENANCE_MODE),
+    )
+    plan.other_nodes = sorted(set(nodes.values()) - {node, ""})
+    # A Dummy's state is a file, which only the node that runs the resource can create or delete.
+    if marker.node != node or not marker.resources:
+        first = marker.node if unfinished else plan.other_nodes[0]
+        raise OtherNodeError(f"Run this command on the active node, {first}, first.")
+    begin, end = edits.build_maintenance_commands(cib, marker)
+    if not unfinished:
+        plan.commands += [begin, WAIT_UNTIL_IDLE]
+    for name in marker.resources:
+        old = find_primitives(cib)[name]
+        new = convert(old) if name in names else old
+        _plan_resource_swap(plan, cib, old, new, is_running=name in marker.running)
+    plan.marker = marker
+    plan.final_commands.append(end)
+    # `crm_resource --refresh` erases the fail counts together with the history.
+    plan.notes.append(f"The change also clears any failures of {', '.join(marker.resources)}.")
+    plan.notes.append("Nothing restarts. During the change, maintenance mode prevents failovers.")
+
+
+def _find_node(view: ClusterView, node_name: str, name: str) -> str:
+    """Return the node that runs a primitive, or "" if it is stopped."""
+    service = view.build_cluster(node_name, [name]).services[name]
+    # A resource that runs on no member is not necessarily stopped.
+    if any(view.is_active(name, node) for node in view.remote_nodes):
+        raise SetupError(f"{name} runs on a remote node, where setup cannot change its agent.")
+    states = service.resource_states
+    if list(states.values()) not in ([], [ServiceState.RUNNING]):
+        details = ", ".join(f"{state} on {node}" for node, state in states.items())
+        raise NotReadyError(f"{name} is {details}. Run: crm_mon -1r")
+    return next(iter(states), "")
+
+
+def _plan_resource_swap(
+    plan: Plan, cib: ET.Element, old: ET.Element, new: ET.Element, *, is_running: bool
+) -> None:
+    name = old.attrib["id"]
+    resource = ("--resource", name)
+    if new is old:
+        plan.changes.append(f"Finish the interrupted change of {name}, and its maintenance mode.")
+    else:
+        plan.changes.append(
+            f"Change the agent of {name} from {get_agent(old)} to {get_agent(new)}."
+        )
+        patch = Patch(cib)
+        patch.replace(old, new)
+        # The Dummy's state file would mislead a later setup, but the restored agent can need it.
+        if old.get("type") == "Dummy" and not uses_dummy_state_file(new):
+            plan.commands.append(("crm_resource", "--force-stop", *resource))
+        plan.commands.append(patch.to_command())
+        if is_running and new.get("type") != "Dummy":
+            plan.probes[name] = Probe(new, patch.to_command())
+    if is_running and new.get("type") == "Dummy":
+        plan.commands.append(("crm_resource", "--force-start", *resource))
+    # Pacemaker restarts a resource whose history names another agent, so erase that history. With
+    # `--force`, the rest of the group keeps its history. A refresh while a probe is due can make
+    # the controller of Pacemaker 2.1.5 exit, so wait first.
+    plan.commands += [WAIT_UNTIL_IDLE, ("crm_resource", "--refresh", "--force", *resource)]
+
+
+def check_swap_complete(view: ClusterView, marker: Marker) -> None:
+    """Raise `NotReadyError` unless the new agents have found the resources where they ran."""
+    cib = view.configuration.cib
+    cluster = view.build_cluster(marker.node, marker.resources)
+    checks.check_membership(cluster)
+    for name in marker.resources:
+        agent = find_primitives(cib)[name].get("type")
+        for node in cluster.members:
+            histories = cib.iterfind(f"status/*[@uname='{node}']//lrm_resource[@id='{name}']")
+            if any(history.get("type") != agent for history in histories):
+                raise NotReadyError(f"Pacemaker has not probed {name} on {node}. Run: crm_mon -1r")
+        if _find_node(view, marker.node, name) != marker.node and name in marker.running:
+            raise NotReadyError(f"{agent} has not found {name} on this node. Run: crm_mon -1r")
