@@ -14,6 +14,7 @@ All knowledge is in one immutable `Snapshot`. Pure functions derive everything e
     report: What to report.
     failover_request: The progress of an operator's request to move the service to this node.
     changes: What to change in the cluster, and when that is safe.
+    arrival: Whether a starting resource must wait for its floating IP.
     fallback: Whether to move a floating IP without the arbiter.
     schedule: When each task is due.
 

@@ -20,7 +20,7 @@ from eip_agent.arbiter_client import ArbiterClient
 from eip_agent.aws.ec2 import Ec2, check_access, check_read_access
 from eip_agent.aws.http import AwsError
 from eip_agent.aws.imds import CredentialCache, InstanceMetadata
-from eip_agent.changes import is_safe, plan_changes
+from eip_agent.changes import is_safe, needs_idle_dc, plan_changes
 from eip_agent.cluster import ClusterError, ClusterManager, TakeoverChecks
 from eip_agent.failover_request import update_progress
 from eip_agent.log import ERROR, INFO, WARNING, log
@@ -182,7 +182,9 @@ class Agent:
         if not cluster.is_joined:
             return
         dc = None if cluster.dc in snapshot.lost_peers else cluster.dc
-        needs_dc = snapshot.is_moving or (cluster.is_fragile and plan_changes(snapshot))
+        needs_dc = snapshot.is_moving or any(
+            needs_idle_dc(snapshot, each) for each in plan_changes(snapshot)
+        )
         is_dc_idle = bool(dc and needs_dc and self.manager.is_idle(dc))
         self.shared.update(is_dc_idle=is_dc_idle)
         snapshot = self.shared.apply(lambda s: replace(s, progress=update_progress(s)))

@@ -31,11 +31,7 @@ def check_databases(
     """Raise `SetupError` if clients could write to a database before its promotion."""
     for name, service in cluster.services.items():
         settings = ec2_settings.get(name, {})
-        # No resource can remove a node's primary private IP, which is an Elastic IP's default.
-        local_ip = settings.get(
-            "secondary_private_ip", "" if "elastic_ip" in settings else ips[name]
-        )
-        for database in find_exposed_databases(configuration, service, local_ip):
+        for database in find_exposed_databases(configuration, service, ips[name], settings):
             # IPaddr2 stops exactly when aws-vpc-move-ip would, so setup adds no risk.
             if "route_tables" in settings:
                 plan.notes.append(
@@ -54,13 +50,15 @@ def check_databases(
 
 
 def find_exposed_databases(
-    configuration: Configuration, service: Service, local_ip: str
+    configuration: Configuration, service: Service, ip: str, ec2_settings: Mapping[str, str]
 ) -> list[str]:
     """Return the databases that clients could write to between a restart and the promotion.
 
-    The floating IP stays on a node during a restart. Only a resource that removes `local_ip`, at
-    which the clients' traffic arrives, keeps them out.
+    The floating IP stays on a node during a restart. Only a resource that removes the local address
+    at which the clients' traffic arrives keeps them out.
     """
+    # No resource can remove a node's primary private IP, which is an Elastic IP's default.
+    local_ip = ec2_settings.get("secondary_private_ip", "" if "elastic_ip" in ec2_settings else ip)
     primitives = find_primitives(configuration.cib)
 
     def get_type(part: str) -> str:

@@ -8,20 +8,32 @@ from __future__ import annotations
 
 import base64
 import copy
+import math
+import re
 import xml.etree.ElementTree as ET
 
+from eip_agent.cluster import ClusterError
+from eip_agent.pacemaker import own_agents
 from eip_agent.pacemaker.runner import parse_xml
+from eip_agent.pacemaker.setup import SetupError
 from eip_agent.pacemaker.setup.edits import ID_PREFIX, build_attribute_set
 
 ORIGINAL_ATTRIBUTE = "eip-agent-replaced"
 """The meta attribute that holds the original definition, as Base64-encoded XML."""
 ORIGINAL_PATH = f"meta_attributes/nvpair[@name='{ORIGINAL_ATTRIBUTE}']"
+SAVED_DEFINITION_SECTION = "'Update the saved definition' in EIP Arbiter's file docs/leave.md"
 
 _OVERLAY_AGENT = "aws-vpc-move-ip"
 _IPADDR2_PARAMETERS = {"ip": "ip", "address": "ip", "interface": "nic", "iflabel": "iflabel"}
 """The name in `IPaddr2` of each parameter of `aws-vpc-move-ip` that still matters."""
 _OVERLAY_DEFAULTS = {"cidr_netmask": "32", "nic": "eth0"}
-"""`aws-vpc-move-ip` adds the IP in this way. `IPaddr2` would look for a matching route instead."""
+"""`aws-vpc-move-ip` adds the IP in this way."""
+_WAIT_PARAMETERS = ("wait_file", "api_delay")
+_DEFAULT_DELAY_SECONDS = 3
+"""The default `api_delay` of `awseip`. Other movers of an Elastic IP get it too."""
+_SLEEP_UNITS = {"": 1, "s": 1, "m": 60}
+_LOWEST_SCORE = "-INFINITY"
+"""The score of a set of defaults. Among equal scores, the precedence depends on the version."""
 _COMMON_OPERATIONS = ("start", "stop", "monitor")
 _KEPT_TAGS = ("meta_attributes", "utilization")
 
@@ -41,8 +53,66 @@ def is_replacement(primitive: ET.Element) -> bool:
     return primitive.find(ORIGINAL_PATH) is not None
 
 
-def build_replacement(mover: ET.Element) -> ET.Element:
-    """Return the `IPaddr2` for an `aws-vpc-move-ip`, or the `Dummy` for any other mover."""
+def is_current(primitive: ET.Element, wait_file: str) -> bool:
+    """Return True if a primitive is a replacement that does all that `build_replacement` asks."""
+    if not is_replacement(primitive):
+        return False
+    # An operator's own choice of a resource agent stays.
+    if primitive.get("type") not in ("Dummy", "IPaddr2"):
+        return True
+    files = primitive.iterfind("instance_attributes/nvpair[@name='wait_file']")
+    if wait_file and wait_file not in (each.get("value") for each in files):
+        return False
+    return own_agents.is_own(primitive) or not (wait_file or primitive.get("type") == "IPaddr2")
+
+
+def build_replacement(resource: ET.Element, wait_file: str = "") -> ET.Element:
+    """Return the replacement for a mover, or for an earlier replacement.
+
+    That is an `IPaddr2` for an overlay IP, and a `Dummy` for an Elastic IP. With `wait_file`, its
+    start waits for the IP. Only a Dummy that does not wait has the stock agent.
+
+    Raises:
+        SetupError: An earlier replacement has a parameter that the new agent lacks.
+    """
+    primitive = copy.deepcopy(resource) if is_replacement(resource) else _convert_mover(resource)
+    name, is_overlay = primitive.attrib["id"], primitive.get("type") == "IPaddr2"
+    if not (wait_file or is_overlay):
+        return primitive
+    primitive.set("provider", own_agents.PROVIDER)
+    known = {*_IPADDR2_PARAMETERS.values(), *_OVERLAY_DEFAULTS} if is_overlay else set()
+    for section in primitive.findall("instance_attributes"):
+        section[:] = [each for each in section if each.get("name") not in _WAIT_PARAMETERS]
+        if unknown := {pair.get("name", "") for pair in section.iterfind("nvpair")} - known:
+            raise SetupError(
+                f"{name} needs {get_agent(primitive)}, which has no parameter {min(unknown)}. "
+                "Remove that parameter. See CHANGING A PARAMETER in man eip-agent."
+            )
+        if section.find("nvpair") is None:
+            primitive.remove(section)
+        elif section.get("id") == f"{ID_PREFIX}{name}-defaults":
+            section.set("score", _LOWEST_SCORE)
+    if wait_file:
+        delay = 0 if is_overlay else _read_delay_seconds(build_original(primitive))
+        values = dict(zip(_WAIT_PARAMETERS, (wait_file, str(delay))))
+        _add_parameters(primitive, f"{ID_PREFIX}{name}-wait", values)
+    return primitive
+
+
+def _read_delay_seconds(mover: ET.Element) -> int:
+    """Return the longest `api_delay` on any node. `awseip` passes that value to `sleep`."""
+    sections = mover.findall("instance_attributes/nvpair[@name='api_delay']/..")
+    is_everywhere = any(each.find("rule") is None for each in sections)
+    delays = [] if is_everywhere else [_DEFAULT_DELAY_SECONDS]
+    for pair in mover.iterfind("instance_attributes/nvpair[@name='api_delay']"):
+        match = re.fullmatch(r"\s*([0-9]*\.?[0-9]+)([sm]?)\s*", pair.get("value", ""))
+        seconds = float(match[1]) * _SLEEP_UNITS[match[2]] if match else _DEFAULT_DELAY_SECONDS
+        delays.append(math.ceil(seconds))
+    return max(delays)
+
+
+def _convert_mover(mover: ET.Element) -> ET.Element:
+    """Return a mover's definition with a stock `IPaddr2` or `Dummy`, and the saved original."""
     original = copy.deepcopy(mover)
     for element in original.iter():  # Remove the indentation, but keep the text of comments.
         element.tail = None
@@ -69,10 +139,14 @@ def build_replacement(mover: ET.Element) -> ET.Element:
 
 def _convert_parameters(primitive: ET.Element, defaults_id: str) -> None:
     """Rename the parameters in their sets, which keeps any rules for individual nodes."""
-    defaults = dict(_OVERLAY_DEFAULTS)
+    defaults, names = dict(_OVERLAY_DEFAULTS), dict(_IPADDR2_PARAMETERS)
+    if any(
+        each.get("value") for each in primitive.iterfind("instance_attributes/nvpair[@name='ip']")
+    ):
+        del names["address"]  # This deprecated name counts only without `ip`.
     for section in primitive.findall("instance_attributes"):
         for pair in section.findall("nvpair"):
-            name = _IPADDR2_PARAMETERS.get(pair.attrib["name"])
+            name = names.get(pair.attrib["name"])
             if name and pair.get("value"):
                 pair.set("name", name)
                 if section.find("rule") is None:
@@ -81,19 +155,29 @@ def _convert_parameters(primitive: ET.Element, defaults_id: str) -> None:
                 section.remove(pair)
         if section.find("nvpair") is None:
             primitive.remove(section)
-    added = build_attribute_set("instance_attributes", defaults_id, defaults)
+    _add_parameters(primitive, defaults_id, defaults)
+
+
+def _add_parameters(primitive: ET.Element, set_id: str, values: dict[str, str]) -> None:
+    added = build_attribute_set("instance_attributes", set_id, values)
     sections = primitive.findall("instance_attributes")
     if len(sections) == 1 and sections[0].find("rule") is None:
         sections[0].extend(added)  # pcs shows only one set.
     else:
-        primitive.append(added)  # Among sets with equal scores, the last has the lowest precedence.
+        primitive.append(added)
 
 
 def build_original(replacement: ET.Element) -> ET.Element:
     """Return the saved definition, with the current meta attributes and utilization."""
     current = copy.deepcopy(replacement)
     section, pair = current.findall(f"{ORIGINAL_PATH}/..")[0], current.findall(ORIGINAL_PATH)[0]
-    original = parse_xml(base64.b64decode(pair.attrib["value"]).decode(), ORIGINAL_ATTRIBUTE)
+    try:
+        original = parse_xml(base64.b64decode(pair.get("value", "")).decode(), ORIGINAL_ATTRIBUTE)
+    except (ValueError, ClusterError) as error:
+        raise SetupError(
+            f"The meta attribute {ORIGINAL_ATTRIBUTE} of {current.get('id')} is not Base64-encoded "
+            f"XML in UTF-8 ({error}). See {SAVED_DEFINITION_SECTION}."
+        ) from error
     original.set("id", current.attrib["id"])  # crmsh can rename a resource.
     section.remove(pair)
     if not len(section):

@@ -17,6 +17,7 @@ from eip_agent.pacemaker.required_settings import MARKER_NAME
 ID_PREFIX = "eip-agent-"
 """The prefix of the IDs that setup creates. It distinguishes setup's values from an operator's."""
 MAINTENANCE_MODE = "maintenance-mode"
+COMMAND_TIMEOUT_SECONDS = 180.0
 
 Command = tuple[str, ...]
 
@@ -62,6 +63,7 @@ class Plan:
         final_commands: The commands that end maintenance mode and make the other changes.
         probes: The tests that must pass before anything is changed, by resource.
         other_nodes: The nodes that run resources whose agents must still be swapped.
+        followed: The followed resource of each mover, and of each earlier replacement.
     """
 
     changes: list[str] = field(default_factory=list)
@@ -72,6 +74,7 @@ class Plan:
     final_commands: list[Command] = field(default_factory=list)
     probes: dict[str, Probe] = field(default_factory=dict)
     other_nodes: list[str] = field(default_factory=list)
+    followed: dict[str, str] = field(default_factory=dict)
 
     def add(self, change: str, *commands: Command) -> None:
         """Add a change that needs no maintenance mode."""

@@ -16,6 +16,7 @@ from eip_agent.pacemaker.setup import (
     merges,
 )
 from eip_agent.pacemaker.setup.definitions import (
+    SAVED_DEFINITION_SECTION,
     build_original,
     find_primitives,
     is_replacement,
@@ -23,8 +24,6 @@ from eip_agent.pacemaker.setup.definitions import (
 from eip_agent.pacemaker.setup.edits import Plan
 from eip_agent.pacemaker.setup.plan import ALERT_ID
 from eip_agent.pacemaker.setup.swaps import plan_swap
-
-SAVED_DEFINITION_SECTION = "'Update the saved definition' in EIP Arbiter's file docs/leave.md"
 
 _ALERT_PATH = f"configuration/alerts/alert[@id='{ALERT_ID}']"
 _PARAMETER_PATH = "instance_attributes/nvpair[@name='{}']"

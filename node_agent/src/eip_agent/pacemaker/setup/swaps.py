@@ -10,6 +10,7 @@ from eip_contract.service import ServiceState
 from eip_agent.cluster import Cluster
 from eip_agent.pacemaker.cib import get_property
 from eip_agent.pacemaker.movers import uses_dummy_state_file
+from eip_agent.pacemaker.own_agents import is_own, list_overrides
 from eip_agent.pacemaker.services import ClusterView
 from eip_agent.pacemaker.setup import (
     NotReadyError,
@@ -52,7 +53,7 @@ def plan_swap(
         previous_mode=get_property(cib, edits.MAINTENANCE_MODE),
     )
     plan.other_nodes = sorted(set(nodes.values()) - {node, ""})
-    # A Dummy's state is a file, which only the node that runs the resource can create or delete.
+    # Only the node that runs a replacement can create or delete its state file.
     if marker.node != node or not marker.resources:
         first = marker.node if unfinished else plan.other_nodes[0]
         raise OtherNodeError(f"Run this command on the active node, {first}, first.")
@@ -88,26 +89,37 @@ def _plan_resource_swap(
 ) -> None:
     name = old.attrib["id"]
     resource = ("--resource", name)
-    if new is old:
-        plan.changes.append(f"Finish the interrupted change of {name}, and its maintenance mode.")
-    else:
-        plan.changes.append(
-            f"Change the agent of {name} from {get_agent(old)} to {get_agent(new)}."
-        )
+    plan.changes.append(_describe_swap(old, new))
+    if new is not old:
         patch = Patch(cib)
         patch.replace(old, new)
-        # The Dummy's state file would mislead a later setup, but the restored agent can need it.
-        if old.get("type") == "Dummy" and not uses_dummy_state_file(new):
-            plan.commands.append(("crm_resource", "--force-stop", *resource))
+        # A state file would mislead a later setup, but the restored agent can need the Dummy's.
+        if _has_state_file(old) and not _has_state_file(new) and not uses_dummy_state_file(new):
+            plan.commands.append(("crm_resource", "--force-stop", *resource, *list_overrides(old)))
         plan.commands.append(patch.to_command())
         if is_running and new.get("type") != "Dummy":
             plan.probes[name] = Probe(new, patch.to_command())
-    if is_running and new.get("type") == "Dummy":
-        plan.commands.append(("crm_resource", "--force-start", *resource))
+    if is_running and _has_state_file(new):
+        plan.commands.append(("crm_resource", "--force-start", *resource, *list_overrides(new)))
     # Pacemaker restarts a resource whose history names another agent, so erase that history. With
     # `--force`, the rest of the group keeps its history. A refresh while a probe is due can make
     # the controller of Pacemaker 2.1.5 exit, so wait first.
     plan.commands += [WAIT_UNTIL_IDLE, ("crm_resource", "--refresh", "--force", *resource)]
+
+
+def _describe_swap(old: ET.Element, new: ET.Element) -> str:
+    name, agent = old.attrib["id"], get_agent(new)
+    if new is old:
+        return f"Finish the interrupted change of {name}, and its maintenance mode."
+    if get_agent(old) == agent:
+        return f"Make the start of {name} wait for the IP."
+    waits = new.find("instance_attributes/nvpair[@name='wait_file']") is not None
+    reason = ", whose start waits for the IP" if waits else ""
+    return f"Change the agent of {name} from {get_agent(old)} to {agent}{reason}."
+
+
+def _has_state_file(primitive: ET.Element) -> bool:
+    return is_own(primitive) or primitive.get("type") == "Dummy"
 
 
 def check_swap_complete(view: ClusterView, marker: Marker) -> None:
@@ -116,10 +128,10 @@ def check_swap_complete(view: ClusterView, marker: Marker) -> None:
     cluster = view.build_cluster(marker.node, marker.resources)
     checks.check_membership(cluster)
     for name in marker.resources:
-        agent = find_primitives(cib)[name].get("type")
+        agent = get_agent(find_primitives(cib)[name])
         for node in cluster.members:
             histories = cib.iterfind(f"status/*[@uname='{node}']//lrm_resource[@id='{name}']")
-            if any(history.get("type") != agent for history in histories):
+            if any(get_agent(history) != agent for history in histories):
                 raise NotReadyError(f"Pacemaker has not probed {name} on {node}. Run: crm_mon -1r")
         if _find_node(view, marker.node, name) != marker.node and name in marker.running:
             raise NotReadyError(f"{agent} has not found {name} on this node. Run: crm_mon -1r")

@@ -1,0 +1,27 @@
+"""Writes the verdicts of `arrival` to the files that a waiting start reads.
+
+A file has the verdict and the daemon's process ID, so that no start waits for a dead daemon.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Mapping
+
+from eip_agent.arrival import Verdict
+
+
+def get_path(run_dir: str, name: str) -> str:
+    """Return the file with the verdict for a followed resource."""
+    return os.path.join(run_dir, f"wait-{name}")
+
+
+def write(run_dir: str, verdicts: Mapping[str, Verdict]) -> None:
+    """Replace the files. After an error, the resource agent's own time limit still applies."""
+    for name, verdict in verdicts.items():
+        path = get_path(run_dir, name)
+        with contextlib.suppress(OSError):
+            with open(f"{path}.new", "w", encoding="ascii") as file:
+                file.write(f"{verdict.value} {os.getpid()}\n")
+            os.replace(f"{path}.new", path)
