@@ -9,7 +9,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from eip_arbiter.aws.routes import parse_route_tags
+from eip_arbiter.aws.route_tags import parse_route_tags
 
 from tests.docs.pages import DOCS
 from tests.support.prerequisites import require

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from eip_arbiter.aws.routes import find_overlay_ips
+from eip_arbiter.aws.route_tags import find_overlay_ips
 
 
 @pytest.mark.parametrize(
