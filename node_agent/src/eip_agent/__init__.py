@@ -1,9 +1,9 @@
 """The EIP Arbiter node agent.
 
 Pacemaker decides where a service runs. The agent reports that to the arbiter, the service on AWS
-that makes the floating IP follow. No resource depends on the agent or on AWS, and the agent moves a
-service only for an operator. If the arbiter is down, the agent can move the IP itself. It imports
-only `eip_contract` and the standard library.
+that makes the floating IP follow. No resource fails because of the agent or of AWS, and the agent
+moves a service only for an operator. If the arbiter is down, the agent can move the IP itself. It
+imports only `eip_contract` and the standard library.
 
 All knowledge is in one immutable `Snapshot`. Pure functions derive everything else from it:
 
