@@ -21,7 +21,7 @@ from ipaddress import ip_network
 from typing import TYPE_CHECKING
 
 from eip_contract.address import Ec2Observation, Location, OverlayIp
-from eip_contract.ec2 import DESTINATION_KEYS, find_vpc_block
+from eip_contract.ec2 import DESTINATION_KEYS, RouteConflict, find_vpc_block
 from eip_contract.tags import (
     DEFAULT_RESOURCE,
     TAG_PREFIX,
@@ -80,13 +80,35 @@ class RouteTag:
         No defaults replace invalid values, because the arbiter does not apply an invalid tag.
         """
         errors = []
-        if not is_movable_destination(destination):
+        if not _is_movable_destination(destination):
             errors.append("the destination must be a /32, a /128 or a prefix list")
         if unknown := [key for key in self.options if key not in _OPTION_KEYS]:
             # Name the first unknown option, without the prefix that `from_declaration` added.
             errors.append(f"the route tag has the unknown option {unknown[0].rpartition(':')[2]}")
         errors.append(validate_address_tags(self.options))
         return "; ".join(filter(None, errors))
+
+
+@dataclass(frozen=True, slots=True)
+class PrefixList:
+    """The result of reading a prefix list.
+
+    Attributes:
+        entries: The list's CIDR blocks.
+        error_code: The code with which EC2 has refused to return the entries, or "".
+    """
+
+    entries: tuple[str, ...] = ()
+    error_code: str = ""
+
+    def validate(self) -> str:
+        """Describe why the list cannot be an overlay IP, or return "" if it can."""
+        if self.error_code:
+            return f"the prefix list cannot be read: {self.error_code}"
+        for entry in self.entries:
+            if not _is_movable_destination(entry):
+                return f"prefix list entry {entry} is not a single address"
+        return ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,11 +179,14 @@ class TaggedOverlayIp:
                 untagged[table["RouteTableId"]] = tuple(missing)
         return untagged
 
-    def check_reachability(self, vpc_tables: Collection[RouteTableTypeDef]) -> tuple[str, bool]:
+    def check_reachability(
+        self, vpc_tables: Collection[RouteTableTypeDef], conflicts: Collection[RouteConflict]
+    ) -> tuple[str, bool]:
         """Check which subnets can reach the IP, and return (message, is_ok).
 
         The message describes the finding. `is_ok` is False if the finding is an error.
         `vpc_tables` are all route tables of the IP's VPC, including the untagged tables.
+        `conflicts` are the routes in those tables that compete with the IP's prefix list.
         """
         ip = self.overlay.destination.partition("/")[0]
         in_use = {table["RouteTableId"] for table in vpc_tables if table.get("Associations")}
@@ -178,6 +203,8 @@ class TaggedOverlayIp:
             if table["RouteTableId"] not in tagged and _find_route(table, self.overlay.destination)
         ):
             return f"the route to {ip} in {unmanaged} has no route tag and will not be moved", False
+        if competing := ", ".join(sorted({conflict.table_id for conflict in conflicts})):
+            return f"other routes in {competing} keep addresses of {ip} from moving", False
         # Subnets that use an untagged table cannot reach the IP. That is not an error, because the
         # operator might have excluded those subnets on purpose.
         if untagged := ", ".join(sorted(in_use - tagged)):
@@ -239,7 +266,7 @@ def _normalize_destination(destination: str) -> str:
         return destination
 
 
-def is_movable_destination(destination: str) -> bool:
+def _is_movable_destination(destination: str) -> bool:
     """Return True if the destination is a single address or a prefix list.
 
     Moving a route for a wider range would also redirect traffic that is meant for other hosts.

@@ -106,4 +106,4 @@ class AddressHealth:
         # `could_run` is unreliable while an operator's failover request is moving the service.
         if self.context.request_address.decision.request:
             return "unknown"
-        return self.readiness.verdict
+        return "no" if self.findings.route_conflicts else self.readiness.verdict
