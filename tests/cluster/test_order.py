@@ -66,7 +66,9 @@ def test_service_starts_with_the_elastic_ip(cluster):
     assert_started_with_ip(cluster)
 
 
-@scenario("auto-assigned-web", migrates_from="eip", downtime_seconds=80, moves=2, restarts=4)
+@scenario(
+    "auto-assigned-web", migrates_from="default-awseip", downtime_seconds=80, moves=2, restarts=4
+)
 def test_service_starts_with_the_elastic_ip_on_a_node_without_access_to_aws(cluster):
     """The node that has just lost the IP has no public IP, so its peer must report the start."""
     add_media_servers(cluster)

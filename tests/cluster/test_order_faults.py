@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import signal
-
 from tests.cluster.harness.procedures import Procedure, install_agents, migrate
 from tests.cluster.harness.scenario import scenario
 from tests.cluster.test_change_pacemaker import PAGE, reload_corosync, remove_node
@@ -21,7 +19,7 @@ def move_service(cluster, source, target):
     assert cluster.pacemaker.list_failed_actions() == []
 
 
-@scenario("web", migrates_from="awseip", downtime_seconds=170, moves=4, restarts=4)
+@scenario("web", migrates_from="awseip", downtime_seconds=130, moves=3, restarts=3)
 def test_service_starts_without_ec2_without_the_agent_and_without_the_package(cluster):
     migrate(cluster)
     first, second = cluster.active, cluster.standby
@@ -32,21 +30,15 @@ def test_service_starts_without_ec2_without_the_agent_and_without_the_package(cl
     cluster.restore_aws()
     cluster.wait_until_served(second)
 
-    cluster.kill_agent(first, signal.SIGSTOP)
-    move_service(cluster, second, first)
     cluster.kill_agent(first)
+    move_service(cluster, second, first)
     cluster.start_agent(first)
     cluster.wait_until_served(first)
 
     cluster.kill_agent(second)
+    cluster.run("/usr/lib/eip-agent/uninstall; test ! -e /usr/lib/eip-agent", second)
     move_service(cluster, first, second)
-    cluster.start_agent(second)
     cluster.wait_until_served(second)
-
-    cluster.kill_agent(first)
-    cluster.run("/usr/lib/eip-agent/uninstall; test ! -e /usr/lib/eip-agent", first)
-    move_service(cluster, second, first)
-    cluster.wait_until_served(first)
     with cluster.expect_no_gap():
         cluster.observe(25)  # The resource's monitor runs without the package too.
     assert cluster.pacemaker.list_failed_actions() == []

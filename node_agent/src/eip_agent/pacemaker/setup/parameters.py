@@ -144,7 +144,7 @@ def _compare_private_ip(
         return ""
     return (
         f"maps the Elastic IP to {wanted} on {node}, but the arbiter uses "
-        f"{known['chosen'] or 'no private IP'}. The arbiter applies a tag within a minute. Run on "
-        f"your workstation: aws ec2 create-tags --resources {known['instance_id']} --tags "
-        f"Key={TAG_PRIVATE_IP_PREFIX}{followed},Value={wanted}"
+        f"{known['chosen'] or 'no private IP'}. A tag changes that within a minute. Run on your "
+        f"workstation, with ec2:CreateTags: aws ec2 create-tags --resources {known['instance_id']} "
+        f"--tags Key={TAG_PRIVATE_IP_PREFIX}{followed},Value={wanted}"
     )
