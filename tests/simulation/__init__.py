@@ -7,7 +7,7 @@ healthy cluster, ends them, and waits for the recovery. Read the modules in this
     faults: What can go wrong.
     plans: How a seed chooses a cluster and its faults.
     world: The cluster, its AWS region, and what a client sees.
-    safety, fallback_safety: The checks that apply at all times.
+    safety, fallback_safety, start_order: The checks that apply at all times.
     comparison: The checks for moves that `awseip` would not make.
     episodes: Runs a plan, and checks the recovery and the deadlines.
     model: The fakes of AWS, Pacemaker and Corosync.

@@ -42,6 +42,10 @@ class Check(enum.Enum):
     PARTITION_MOVES_RARELY = "I10: a node takes an IP back from a serving node after two minutes"
     ARBITER_ADOPTS_MOVE = "I13: the arbiter leaves an IP on the serving node that has taken it"
 
+    # The order after an IP, which is checked at all times if a start waits for its IP.
+    START_FOLLOWS_IP = "a resource that is ordered after an IP starts only after the IP has arrived"
+    WAIT_ENDS_IN_TIME = "a start waits neither after the arrival, nor for another partition's IP"
+
     # Moves that `awseip` would not make, which are checked in episodes with one or two faults.
     IP_STAYS_OFF_DEAD_NODE = "I14: no call takes an IP from a serving node for a dead node"
     SERVING_CLONE_KEEPS_IP = "I14: an IP stays on a clone's instance that Pacemaker still counts on"

@@ -40,6 +40,8 @@ class Outcome:
     Attributes:
         downtime_seconds: The time in which clients were down.
         delay_seconds: The part of that time in which the node that Pacemaker chose lacked an IP.
+        awaited_seconds: The part of that time in which a start waited for each IP to move.
+        waited_seconds: For how long the starts on each node waited, by the node's name.
         moves: The most times that one IP went to another node, by a grant or by the fallback.
         grants: The number of grants by reason.
         serving_at_end: The name of the node that served when the last fault ended, or "".
@@ -49,11 +51,18 @@ class Outcome:
 
     downtime_seconds: float = 0.0
     delay_seconds: float = 0.0
+    awaited_seconds: Counter[str] = field(default_factory=Counter)
+    waited_seconds: Counter[str] = field(default_factory=Counter)
     moves: int = 0
     grants: Counter[str] = field(default_factory=Counter)
     serving_at_end: str = ""
     first_served_at: dict[str, float] = field(default_factory=dict)
     alerted_after_seconds: float = math.inf
+
+    @property
+    def ip_delay_seconds(self) -> float:
+        """How long an IP was missing, whether the service was running or waiting for that IP."""
+        return self.delay_seconds + max(self.awaited_seconds.values(), default=0.0)
 
 
 @dataclass
@@ -131,11 +140,15 @@ class _EpisodeRun:
     def _step(self) -> None:
         world, outcome = self._world, self._outcome
         world.step()
+        awaited = {node: ip for node in world.nodes if (ip := world.find_awaited_address(node))}
+        outcome.waited_seconds.update({node.name: SAMPLE_SECONDS for node in awaited})
         if serving := world.find_serving_node():
             outcome.first_served_at.setdefault(serving.name, world.loop.now - self._started_at)
             return
         outcome.downtime_seconds += SAMPLE_SECONDS
         outcome.delay_seconds += SAMPLE_SECONDS * any(map(world.is_chosen, world.nodes))
+        missing = {ip.resource for node, ip in awaited.items() if world.locate(ip) is not node}
+        outcome.awaited_seconds.update(dict.fromkeys(missing, SAMPLE_SECONDS))
         if world.observer.down_opened_at > self._started_at:
             seconds = world.observer.down_seconds
             outcome.alerted_after_seconds = min(outcome.alerted_after_seconds, seconds)
@@ -262,11 +275,13 @@ class _EpisodeRun:
             if world.plan.options.is_cloned and fault.kind in CLEAN_SHUTDOWNS:
                 # An accepted limit: if the agent misses the stop, no start overlaps the challenge.
                 seconds += Limit.RESPONSE.seconds
-            is_in_time = outcome.serving_at_end and outcome.delay_seconds <= seconds
+            is_in_time = outcome.serving_at_end and outcome.ip_delay_seconds <= seconds
             self._require(Check.TAKEOVER_IN_TIME, is_in_time, details)
         if effect is Effect.REQUEST:
-            served_at = outcome.first_served_at.get(world.nodes[fault.node].name, math.inf)
+            target = world.nodes[fault.node].name
+            served_at = outcome.first_served_at.get(target, math.inf)
             seconds = Limit.FAILOVER_REQUEST.seconds + world.plan.options.start_seconds
+            seconds += outcome.waited_seconds[target]
             self._require(Check.REQUEST_IN_TIME, served_at - fault.at <= seconds, details)
 
     def _check_impaired_takeover(self, impairment: Fault, death: Fault) -> None:
@@ -277,7 +292,7 @@ class _EpisodeRun:
         is_possible = self._world.plan.has_fallback or impairment.kind not in NEEDS_FALLBACK
         ends_together = math.isclose(death.at + death.seconds, impairment.at + impairment.seconds)
         if is_possible and ends_together:
-            is_in_time = outcome.serving_at_end and outcome.delay_seconds <= limit.seconds
+            is_in_time = outcome.serving_at_end and outcome.ip_delay_seconds <= limit.seconds
             details = f"{death.kind} during {impairment.kind}: {outcome}"
             self._require(
                 Check.IMPAIRED_TAKEOVER_IN_TIME, is_in_time and outcome.moves == 1, details

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 
 from tests.simulation.faults import DEATHS, KINDS, TAKEOVER_LIMITS, Effect, Fault
 from tests.simulation.model.pacemaker import Fencing, Options
+from tests.simulation.model.resource_agent import Wait
 from tools.lab.limits import Limit
 
 Episode = tuple[Fault, ...]
@@ -36,9 +37,11 @@ class Plan:
         seed: The seed of all random delays and errors.
         size: The number of nodes.
         ips: The kind of floating IP, `elastic` or `overlay`, by followed resource.
+        waits: The followed resources whose start waits for the IP.
         route_tables: The number of route tables of an overlay IP.
         has_fallback: Whether the nodes may move an IP themselves while the arbiter is down.
         max_clock_error_seconds: How far the clock of a Lambda invocation can be off.
+        extra_metadata_lag_seconds: How much longer than usual instance metadata lags behind EC2.
     """
 
     seed: int = 1
@@ -46,14 +49,33 @@ class Plan:
     size: int = 2
     options: Options = field(default_factory=Options)
     ips: dict[str, str] = field(default_factory=lambda: {"web": "elastic"})
+    waits: dict[str, Wait] = field(default_factory=dict)
     route_tables: int = 2
     has_function_url: bool = True
     has_fallback: bool = False
     max_clock_error_seconds: float = 0.0
+    extra_metadata_lag_seconds: float = 0.0
 
 
 def make_plan(seed: int) -> Plan:
-    """Return the plan of a seed."""
+    """Return the plan of a seed. A quarter of the plans keep the stock Dummy of version 0.9.0."""
+    plan, rng = make_plan_without_waits(seed), random.Random(f"{seed} waits")
+    if rng.random() < 0.25:
+        return plan
+    delay_seconds, timeout_seconds = rng.choice((0, 3, 3, 12, 20)), rng.choice((20, 30, 180))
+    # As after `setup`, a start waits only if a part is ordered after it.
+    waits = {
+        name: Wait(delay_seconds if kind == "elastic" else 0, timeout_seconds)
+        for name, kind in plan.ips.items()
+        if name != plan.options.parts[-1]
+    }
+    # A long `api_delay` has an effect only if instance metadata is slow.
+    is_slow = any(wait.api_delay_seconds > 10 for wait in waits.values())
+    return replace(plan, waits=waits, extra_metadata_lag_seconds=10.0 * is_slow)
+
+
+def make_plan_without_waits(seed: int) -> Plan:
+    """Return the plan of a seed for a cluster in which no start waits for its IP."""
     rng = random.Random(f"{seed} plan")
     size = rng.choice((2, 2, 2, 2, 3, 3, 3, 5))
     parts, followed = rng.choice(

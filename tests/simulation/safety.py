@@ -31,6 +31,7 @@ from tests.simulation.model.lambda_runtime import Invocation, get_invocation
 from tests.simulation.model.node import Node
 from tests.simulation.model.ports import ObservedStore
 from tests.simulation.model.region import RECONCILER_INTERVAL_SECONDS
+from tests.simulation.start_order import StartOrderObserver
 from tools.lab.limits import CALLS_PER_MINUTE, NOTIFICATIONS_PER_MINUTE, Limit
 
 if TYPE_CHECKING:
@@ -64,6 +65,7 @@ class SafetyObserver:
 
     Attributes:
         fallback: The checks of the fallback.
+        start_order: The checks of the starts that wait for their IPs.
         sent: Each report that a node has sent, with the time of its first transmission.
         grants: The number of grants by reason, for the summary.
         moves: How often each resource's IP went to another node, by a grant or by the fallback.
@@ -76,6 +78,7 @@ class SafetyObserver:
     def __init__(self, world: World) -> None:
         self._world, self._loop, self._require = world, world.loop, world.verdicts.require
         self.fallback = FallbackObserver(world)
+        self.start_order = StartOrderObserver(world)
         self._comparison = ComparisonObserver(world)
         self.sent: dict[tuple[str, int, int], tuple[NodeReport, float]] = {}
         self.grants: Counter[str] = Counter()
@@ -120,6 +123,8 @@ class SafetyObserver:
         self.down_seconds = 0.0 if serving else self.down_seconds + seconds
         self._served_seconds = self._served_seconds + seconds if serving else 0.0
         self._comparison.sample(serving)
+        if world.plan.waits:
+            self.start_order.sample(seconds)
         if world.plan.has_fallback:
             self.fallback.sample(seconds, serving)
         rivals = (node for node in world.nodes if node is not serving and node.host.is_running)
@@ -425,6 +430,7 @@ class SafetyObserver:
         source = world.find_node(change.before.location.interface_id) if change.before else None
         target = world.find_node(change.after.location.interface_id) if change.after else None
         self.fallback.on_association_changed(change, source, target)
+        self.start_order.on_association_changed(change)
         if change.term == MANUAL_CHANGE_TERM:
             return
         if change.term == FALLBACK_TERM and target:

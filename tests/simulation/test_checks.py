@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from eip_agent.arrival import Verdict
 from eip_agent.cluster import BeginMove
 from eip_agent.snapshot import SavedState
 from eip_arbiter.facts import Cause, Fact
@@ -23,6 +24,7 @@ from tests.simulation.episodes import run_episode
 from tests.simulation.faults import Fault
 from tests.simulation.model import clock
 from tests.simulation.model.pacemaker import Options
+from tests.simulation.model.resource_agent import Wait
 from tests.simulation.plans import OUTAGE_SECONDS, Plan
 from tests.simulation.test_known_defects import FIXES
 from tests.simulation.test_witness import FAILED_START
@@ -33,6 +35,7 @@ pytestmark = pytest.mark.slow
 CONTEXT = "eip_arbiter.decision.context.DecisionContext"
 ARBITER = "eip_arbiter.arbitration.arbiter"
 STEPS = "eip_arbiter.decision.steps"
+ARRIVAL = "eip_agent.arrival"
 FALLBACK = "eip_agent.fallback"
 PORTS = "tests.simulation.model.ports"
 
@@ -118,6 +121,10 @@ def trust_any_disk(storage_class: Any) -> Any:
 
 def forget_move(record_arrival: Any) -> Any:
     return lambda snapshot, name, _: record_arrival(snapshot, name, 0)
+
+
+def skip_delay(decide: Any) -> Any:
+    return lambda *args: Verdict.WAIT if decide(*args) is Verdict.WAIT else Verdict.GO
 
 
 STANDBY, PARTITION = (Fault("standby_mode", seconds=20),), (Fault("partition", seconds=20),)
@@ -360,7 +367,36 @@ FALLBACK_DEFECTS: dict[str, Defect] = {
 }
 """The defects that need a cluster whose fallback is enabled."""
 
-ALL_DEFECTS = DEFECTS | FALLBACK_DEFECTS
+WAIT_DEFECTS: dict[str, Defect] = {
+    "the verdict is always GO": (
+        {f"{ARRIVAL}._decide": returning(Verdict.GO)},
+        (Fault("power_loss", seconds=20),),
+        {Check.START_FOLLOWS_IP},
+    ),
+    "a start skips api_delay": (
+        {f"{ARRIVAL}._decide": skip_delay},
+        STANDBY,
+        {Check.START_FOLLOWS_IP},
+    ),
+    "the verdict is always WAIT": (
+        {f"{ARRIVAL}._decide": returning(Verdict.WAIT)},
+        STANDBY,
+        {Check.WAIT_ENDS_IN_TIME},
+    ),
+    "a start waits for a holder in another partition": (
+        {f"{ARRIVAL}._is_holder_serving": returning(False)},
+        PARTITION,
+        {Check.WAIT_ENDS_IN_TIME},
+    ),
+    "a waiting start hides a slow takeover": (
+        {"eip_arbiter.decision.silence._get_timeout_ms": returning(10_000)},
+        (Fault("power_loss", seconds=30),),
+        {Check.TAKEOVER_IN_TIME},
+    ),
+}
+"""The defects that need a service whose start waits for its IP."""
+
+ALL_DEFECTS = DEFECTS | FALLBACK_DEFECTS | WAIT_DEFECTS
 
 
 def list_failed_checks(defect: str, seed: int) -> set[Check]:
@@ -369,6 +405,9 @@ def list_failed_checks(defect: str, seed: int) -> set[Check]:
     has_fencing = any(fault.kind == "broken_fencing" for fault in faults)
     options = Options(start_seconds=2.0, fencing="power" if has_fencing else "none")
     plan = Plan(seed, options=options, has_fallback=defect in FALLBACK_DEFECTS)
+    if defect in WAIT_DEFECTS:
+        options = replace(options, parts=("eip", "web"))
+        plan = replace(plan, options=options, ips={"eip": "elastic"}, waits={"eip": Wait()})
     with open_world(plan) as world, pytest.MonkeyPatch.context() as monkeypatch:
         step, violations = world.step, world.verdicts.violations
 

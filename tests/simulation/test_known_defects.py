@@ -1,7 +1,7 @@
 """Generated seeds find the defects of version 0.6.0, and pass with their fixes.
 
 A change to `make_plan` or to the model can give a seed another run. To find a new seed, undo the
-fix, and run `python -m tests.simulation --seeds 2000`.
+fix, run `python -m tests.simulation --seeds 2000`, and choose a seed whose plan has no waits.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import pytest
 
 from tests.simulation.checks import Check
 from tests.simulation.episodes import run
-from tests.simulation.plans import make_plan
+from tests.simulation.plans import make_plan_without_waits
 
 pytestmark = pytest.mark.slow
 
@@ -62,6 +62,7 @@ FIXES = {
 @pytest.mark.parametrize("name", FIXES)
 def test_seed_passes_only_with_its_fix(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     fix = FIXES[name]
-    assert not run(make_plan(fix.seed)).violations
+    plan = make_plan_without_waits(fix.seed)
+    assert not run(plan).violations
     monkeypatch.setattr(fix.target, fix.defect)
-    assert fix.check in {violation.check for violation in run(make_plan(fix.seed)).violations}
+    assert fix.check in {violation.check for violation in run(plan).violations}

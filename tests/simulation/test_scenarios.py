@@ -123,7 +123,7 @@ def test_member_without_its_tag_still_takes_over() -> None:
 def test_arbiter_makes_no_call_while_another_resource_agent_moves_the_ip(kind: str) -> None:
     with open_world(Plan(ips={"web": kind})) as world:
         by_host = {node.host: node for node in world.nodes}
-        world.pacemaker.on_start = lambda host: world.move_ip_manually(by_host[host])
+        world.pacemaker.on_start = lambda host, _: world.move_ip_manually(by_host[host])
         for node in world.nodes:
             node.has_stock_agent = True
         world.loop.run_until(30)

@@ -34,6 +34,7 @@ from tests.simulation.model.ec2 import (
 from tests.simulation.model.node import Node
 from tests.simulation.model.pacemaker import Cib, Options, Pacemaker, Stack
 from tests.simulation.model.region import Region
+from tests.simulation.model.resource_agent import wait_for_ip
 from tests.simulation.plans import Episode, Plan
 from tests.simulation.safety import SafetyObserver
 from tests.support.agent.speedups import use_fast_copies
@@ -73,6 +74,7 @@ class World:
         has_overlay_ips = "overlay" in plan.ips.values()
         self.region = Region(self.loop, self.rng, self.log, has_overlay_ips=has_overlay_ips)
         self.region.max_clock_error_seconds = plan.max_clock_error_seconds
+        self.region.ec2.extra_metadata_lag_seconds = plan.extra_metadata_lag_seconds
         self.region.ec2.on_change = self._on_association_changed
         self.observer = self.region.observer = SafetyObserver(self)
         self.nodes = self._create_cluster(plan.options)
@@ -128,6 +130,11 @@ class World:
         """Return the node that runs the service and has all IPs. Clients are down without one."""
         node, *others = map(self.locate, self.addresses)
         return node if node and node.host.is_running and {node} >= {*others} else None
+
+    def find_awaited_address(self, node: Node) -> TaggedAddress | None:
+        """Return the IP for which a start on a node is waiting."""
+        starting = (name for name in self.plan.waits if node.host.states[name] == "starting")
+        return next((a for name in starting for a in self.addresses if a.resource == name), None)
 
     def is_chosen(self, node: Node) -> bool:
         """Return True if Pacemaker runs the service on a node, and could run `awseip` there."""
@@ -257,7 +264,16 @@ class World:
         pacemaker.before_result = lambda host: self.region.observer.fallback.record_eligibility(
             by_host[host]
         )
+        pacemaker.on_start = lambda host, part: self.observer.start_order.on_start(
+            by_host[host], part
+        )
+        pacemaker.wait = lambda host, part: self._wait(by_host[host], part)
         return nodes
+
+    def _wait(self, node: Node, part: str) -> Iterator[float]:
+        if wait := self.plan.waits.get(part):
+            self.log(f"{node.process.name}: {part} waits for its IP")
+            yield from wait_for_ip(node, part, wait)
 
     def _create_address(self, resource: str, kind: str) -> None:
         number = len(self.addresses)

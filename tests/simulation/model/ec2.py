@@ -63,6 +63,9 @@ class ModelEc2:
     wrong_cluster_tags: dict[str, str] = field(default_factory=dict)
     """For some instances in `untagged`, the cluster that they are tagged for instead."""
 
+    extra_metadata_lag_seconds: float = 0.0
+    """How much longer than usual the metadata service takes to show a change."""
+
     on_change: Callable[[AssociationChange], None] = lambda _ip_change: None
     _associations: dict[AddressId, Association | None] = field(default_factory=dict)
     _metadata_updates: dict[str, list[tuple[float, tuple[str, ...]]]] = field(default_factory=dict)
@@ -145,7 +148,8 @@ class ModelEc2:
         for association in (before, after):
             if association:
                 updates = self._metadata_updates.setdefault(association.location.interface_id, [])
-                at = max([now + lag, *(earlier for earlier, _ in updates[-1:])])
+                shown_at = now + lag + self.extra_metadata_lag_seconds
+                at = max([shown_at, *(earlier for earlier, _ in updates[-1:])])
                 updates.append((at, self._list_public_ips(association.location.interface_id)))
 
     def _list_public_ips(self, interface: str) -> tuple[str, ...]:

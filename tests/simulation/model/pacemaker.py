@@ -17,7 +17,7 @@ from __future__ import annotations
 import enum
 import random
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, Literal
@@ -177,7 +177,8 @@ class Pacemaker:
     Attributes:
         hosts: The configured nodes.
         power_off: Called when a fence device turns a host off.
-        on_start: Called when a host starts the first part of the service.
+        on_start: Called when a host begins to start a part of the service.
+        wait: Yields the seconds of each pause that a resource agent makes at the end of a start.
         before_result: Called at the last moment of a start or a stop, before the state changes.
         fencing_ends_at: When the last attempt to fence a host ends.
     """
@@ -188,7 +189,8 @@ class Pacemaker:
         self._loop, self._rng, self.options, self._log = loop, rng, options, log
         self.hosts: list[Host] = []
         self.power_off: Callable[[Host], None] = lambda _host: None
-        self.on_start: Callable[[Host], None] = lambda _host: None
+        self.on_start: Callable[[Host, str], None] = lambda _host, _part: None
+        self.wait: Callable[[Host, str], Iterator[float]] = lambda _host, _part: iter(())
         self.before_result: Callable[[Host], None] = lambda _host: None
         self.fencing_ends_at = 0.0
         self._isolated: Counter[frozenset[str]] = Counter()
@@ -498,9 +500,9 @@ class Pacemaker:
             host.alert.set()
 
         host.states[part] = state
-        if state == "starting" and part == self.options.parts[0]:
-            self.on_start(host)
-        self._run_later(host, seconds, finish)
+        if state == "starting":
+            self.on_start(host, part)
+        self._run_later(host, seconds, finish, self.wait(host, part) if state == "starting" else ())
 
     def _monitor(self, host: Host) -> None:
         for part in [part for part, state in host.states.items() if state == "crashed"]:
@@ -546,15 +548,20 @@ class Pacemaker:
         self.fencing_ends_at = max(self.fencing_ends_at, self._loop.now + seconds)
         self._run_later(host, seconds, finish)
 
-    def _run_later(self, host: Host, seconds: float, action: Callable[[], None]) -> None:
-        """Finish an action of a host's Pacemaker, unless that Pacemaker ends first."""
-        lifetime = host.lifetime
+    def _run_later(
+        self, host: Host, seconds: float, action: Callable[[], None], pauses: Iterable[float] = ()
+    ) -> None:
+        """Finish an action of a host's Pacemaker, unless that Pacemaker ends first.
+
+        The action takes `seconds`, and then the seconds of each of `pauses`.
+        """
+        lifetime, remaining = host.lifetime, iter(pauses)
 
         def run() -> None:
             if host.lifetime != lifetime:
                 return
-            if host.is_frozen:
-                self._loop.at(0.5, run)
+            if pause := 0.5 if host.is_frozen else next(remaining, 0.0):
+                self._loop.at(pause, run)
                 return
             action()
             self.wake()
