@@ -5,7 +5,9 @@
     group NAME MEMBER...
     meta RESOURCE KEY=VALUE
     colocate DEPENDENT[:ROLE] PRIMARY[:ROLE] SCORE [KEY=VALUE...]
-    order FIRST[:ACTION] THEN
+    order FIRST[:ACTION] THEN[:ACTION] [KEY=VALUE...]
+    sequence RESOURCE... [KEY=VALUE...]
+        An order of a resource set. The values belong to the set.
     set RESOURCE...
         A mandatory colocation of a resource set.
     locate RESOURCE NODE SCORE
@@ -18,7 +20,7 @@
     comments in TAG
         A comment before each child of every element with that tag.
 
-`APP` and `IP` stand for the top-level resources that contain `app` and `ip`. Three more facts do
+`APP` and `IP` stand for the top-level resources that contain `app` and `ip`. Four more facts do
 not affect the CIB:
 
     built on n1
@@ -27,6 +29,8 @@ not affect the CIB:
         The manual move to check.
     patching maintenance|standby|unmanage cluster|active-node|standby-node|RESOURCE
         What an operator does before the status is checked a second time.
+    also FACT
+        A fact for a second cluster, in which only the wait for the IP is checked.
 """
 
 from __future__ import annotations
@@ -135,16 +139,19 @@ class _Builder:
                     values = {"rsc_role": role, "with_rsc": other, "with_rsc_role": other_role}
                     values.update(option.partition("=")[::2] for option in options)
                     self._add(section, "rsc_colocation", rsc=rsc, score=score, **values)
-                case "order", earlier, later:
-                    name, _, action = earlier.partition(":")
-                    first, then = resolve(facts, name)[0], resolve(facts, later)[0]
-                    values = {"first_action": action, "then_action": "start"}
-                    self._add(section, "rsc_order", first=first, then=then, **values)
+                case "order", earlier, later, *options:
+                    values = dict(option.partition("=")[::2] for option in options)
+                    for key, word, default in (("first", earlier, ""), ("then", later, "start")):
+                        name, _, action = word.partition(":")
+                        values[key] = resolve(facts, name)[0]
+                        values[f"{key}_action"] = action or default
+                    self._add(section, "rsc_order", **values)
+                case "sequence", *words:
+                    values = dict(word.split("=") for word in words if "=" in word)
+                    members = [word for word in words if "=" not in word]
+                    self._add_set(self._add(section, "rsc_order"), members, **values)
                 case "set", *members:
-                    colocation = self._add(section, "rsc_colocation", score="INFINITY")
-                    resource_set = self._add(colocation, "resource_set")
-                    for member in members:
-                        self._add(resource_set, "resource_ref", id=resolve(facts, member)[0])
+                    self._add_set(self._add(section, "rsc_colocation", score="INFINITY"), members)
                 case "locate", name, node, score:
                     rsc, _ = resolve(facts, name)
                     self._add(section, "rsc_location", rsc=rsc, node=node, score=score)
@@ -154,6 +161,11 @@ class _Builder:
             for parent in self.cib.findall(f"configuration//{tag}"):
                 for position in reversed(range(len(parent))):
                     parent.insert(position, ET.Comment(f" Note {next(self._ids)} "))
+
+    def _add_set(self, constraint: ET.Element, members: list[str], **values: str) -> None:
+        resource_set = self._add(constraint, "resource_set", **values)
+        for member in members:
+            self._add(resource_set, "resource_ref", id=resolve(self._facts, member)[0])
 
     def _add_primitive(self, parent: ET.Element, name: str) -> None:
         agent = "awseip" if name in IPS else "Dummy"

@@ -81,6 +81,31 @@ _PATCHING = (
     "unmanage ip",
 )
 
+ORDERS: tuple[Facts, ...] = (
+    ("primitive late", "order ip late"),
+    ("primitive late", "order IP late kind=Optional"),
+    ("primitive late", "order IP late score=0"),
+    ("primitive late", "order late IP kind=Serialize"),
+    ("primitive late", "order IP late symmetrical=false"),
+    ("primitive late", "order late:stop IP:stop"),
+    ("primitive late", "order late:stop IP:stop symmetrical=false"),
+    ("primitive late", "order IP:stop late:stop"),
+    ("primitive late", "order IP:stop late:start"),
+    ("primitive late", "order late:stop IP:start"),
+    ("primitive late", "order APP late"),
+    ("primitive late", "sequence IP late"),
+    ("primitive late", "sequence late IP"),
+    ("primitive late", "sequence IP late sequential=false"),
+    ("primitive late", "sequence late IP action=stop"),
+    ("primitive late", "sequence IP late require-all=false"),
+    ("clone late", "order IP late-clone"),
+    ("promotable late", "order IP late-clone:promote"),
+    ("promotable late", "order late-clone:demote IP:stop"),
+    ("primitive late", "order IP late", "meta ip allow-migrate=true"),
+    ("meta ip allow-migrate=true",),
+)
+"""Unusual orders. Some of them make a start depend on the IP's start, and some only seem to."""
+
 _OPTIONS = {
     "node n3": 0.3,
     "fencing": 0.3,
@@ -114,6 +139,7 @@ def generate(seed: int) -> Facts:
     # Each cluster gets only one manual move, because more clusters find more than more moves do.
     facts.append("then " + rng.choice(("move APP", "move IP", "ban APP", "ban IP", "standby")))
     facts.append("patching " + rng.choice(_PATCHING))
+    facts += [f"also {fact}" for fact in rng.choice(ORDERS)]
     return tuple(facts)
 
 

@@ -11,6 +11,7 @@ import os
 import subprocess
 import tempfile
 import xml.etree.ElementTree as ET
+from collections import defaultdict
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -115,6 +116,31 @@ def settle(cib: str, *events: str) -> State:
             return State(cib, places)
         cib, events = _update_promotion_scores(cib, places), ()
     return State(cib, frozenset(), is_settled=False)
+
+
+def list_later(cib: str, name: str) -> set[str]:
+    """Return the resources that Pacemaker starts or promotes only after the start of `name`.
+
+    The result comes from the graph of the next transition, so no resource may be running yet.
+    """
+    with tempfile.TemporaryDirectory() as folder:
+        path = Path(folder, "graph.xml")
+        run_tool(cib, *_SIMULATE, f"--save-graph={path}")
+        graph = parse(path.read_text())
+    successors, actions = defaultdict(set), {}
+    for synapse in graph.iterfind("synapse"):
+        (action,) = synapse.iterfind("action_set/*")
+        primitive = action.find("primitive")
+        resource = "" if primitive is None else primitive.attrib["id"]
+        actions[action.attrib["id"]] = resource, action.attrib["operation"]
+        for trigger in synapse.iterfind("inputs/trigger/*"):
+            successors[trigger.attrib["id"]].add(action.attrib["id"])
+    pending = [id_ for id_, action in actions.items() if action == (name, "start")]
+    later = []
+    while pending:
+        pending += successors.pop(id_ := pending.pop(), ())
+        later.append(actions[id_])
+    return {each for each, operation in later if operation in ("start", "promote")} - {name, ""}
 
 
 def _update_promotion_scores(cib: str, places: frozenset[tuple[str, str]]) -> str:

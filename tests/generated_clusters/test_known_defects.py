@@ -1,4 +1,4 @@
-"""Restores defects of version 0.5.0, and requires the seeds in CI to find each of them."""
+"""Restores defects of earlier versions, and requires the seeds in CI to find each of them."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import xml.etree.ElementTree as ET
 
 import pytest
 from eip_agent.cluster import Mode
-from eip_agent.pacemaker import runner
+from eip_agent.pacemaker import runner, scheduler
 from eip_agent.pacemaker.cib import Configuration
 from eip_agent.pacemaker.crm_mon import ResourceStatus
 from eip_agent.pacemaker.services import ClusterView
@@ -21,6 +21,8 @@ from tests.generated_clusters.properties import (
     check_outage,
     check_setup,
     check_switchover,
+    check_switchover_prediction,
+    check_wait,
 )
 from tests.generated_clusters.runs import CI_SEEDS, check_cluster
 
@@ -45,6 +47,32 @@ def test_parser_that_drops_comments_is_found(monkeypatch: pytest.MonkeyPatch) ->
 def test_switchover_that_bans_only_the_anchors_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Configuration, "find_movable", Configuration.find_anchors)
     assert find_first_violation(check_switchover) == "the switchover is refused"
+
+
+def test_switchover_that_does_not_last_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(scheduler, "would_move_last", scheduler.could_run)
+    violation = find_first_violation(check_switchover_prediction)
+    assert violation == "an accepted switchover does not last"
+
+
+def test_needless_refusal_of_a_switchover_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(scheduler, "would_move_last", lambda *_: False)
+    violation = find_first_violation(check_switchover_prediction)
+    assert violation == "a refused switchover would have worked and lasted"
+
+
+@pytest.mark.parametrize(
+    ("later", "violation"),
+    [
+        ([], "a resource can start before the IP has arrived"),
+        (["app"], "a start waits although nothing is ordered after it"),
+    ],
+)
+def test_wait_that_ignores_the_orders_is_found(
+    monkeypatch: pytest.MonkeyPatch, later: list[str], violation: str
+) -> None:
+    monkeypatch.setattr(Configuration, "find_later", lambda *_: later)
+    assert find_first_violation(check_wait) == violation
 
 
 def test_maintenance_mode_of_one_node_that_counts_for_all_is_found(
