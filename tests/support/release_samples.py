@@ -1,7 +1,7 @@
-"""Saves samples of this version's reports and stored items, which later versions must still read.
+"""Saves samples of this version's reports and stored data, which later versions must still read.
 
 Run `python -m tests.support.release_samples` for a release that adds a field.
-`tests/unit/contract/test_released_formats.py` reads the samples.
+`test_released_formats.py` and `test_stored_data.py` in `tests/unit/contract` read the samples.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from eip_agent import __version__
 
 from tests import ROOT
 from tests.integration.store.test_stored_formats import CHECK_ITEM, HISTORY_ENTRY, STATE_ITEM
+from tests.support.stored_samples import build_stored_samples
 
 
 def build_samples() -> dict[str, Any]:
@@ -27,7 +28,11 @@ def build_samples() -> dict[str, Any]:
 
 
 if __name__ == "__main__":
-    file = ROOT / f"tests/unit/contract/releases/{__version__}.json"
-    with file.open("x") as output:  # The samples of a release never change.
-        output.write(json.dumps(build_samples(), indent=1) + "\n")
-    print(f"Wrote {file}")  # noqa: T201
+    for folder, build in (("releases", build_samples), ("releases/stored", build_stored_samples)):
+        file = ROOT / f"tests/unit/contract/{folder}/{__version__}.json"
+        if file.exists():  # The samples of a release never change.
+            print(f"Kept {file}")  # noqa: T201
+        else:
+            file.parent.mkdir(exist_ok=True)
+            file.write_text(json.dumps(build(), indent=1) + "\n")
+            print(f"Wrote {file}")  # noqa: T201
