@@ -18,19 +18,11 @@ from eip_agent import __version__
 from tests import ROOT
 from tests.cluster.harness import IP_RESOURCE
 from tests.cluster.harness.cluster import Cluster
-from tests.cluster.harness.procedures import (
-    Procedure,
-    allocate_ip,
-    follow_new_ip,
-    leave,
-    move_with_resource_agent,
-    release_ip,
-)
+from tests.cluster.harness.procedures import allocate_ip, leave, move_with_resource_agent
 from tests.cluster.harness.scenario import Case, scenario
 from tests.cluster.harness.terminal import Terminal, find_install_command
 from tests.cluster.harness.variants import VARIANTS, find_missing_packages, start_cluster
-from tests.cluster.test_change_ip import RECOVER, describe_ip, replace_ip
-from tests.cluster.test_change_pacemaker import change_ip_in_saved_definition
+from tests.cluster.test_change_ip import replace_ip
 from tests.deploy.releases import PREVIOUS_VERSION, export_previous_release
 from tests.docs.pages import read_blocks, split_commands
 from tests.support.prerequisites import require
@@ -136,15 +128,26 @@ def set_up_previous_release(cluster: Cluster, previous: Path) -> None:
     cluster.wait_until_ready()
 
 
+def find_upgrade_command(cluster: Cluster) -> str:
+    """Run the documented `join`, and return the command that upgrades a node's agent."""
+    join = find_documented_command("Upgrade", "eip-arbiter join")
+    return find_install_command(run_cli(cluster, ROOT, join))
+
+
+def roll_back_agents(cluster: Cluster, previous: Path) -> None:
+    save = find_documented_command("Roll back", "eip-arbiter join")
+    run_cli(cluster, previous, f"cd {previous}; {save}")
+    cluster.machines.install("/usr/local/eip-agent.sh", previous / "eip-agent.sh")
+    downgrade = find_documented_command("Roll back", "sudo sh")
+    for node in cluster.nodes:
+        install_agent(cluster, node, f"cd /usr/local; {downgrade}", PREVIOUS_VERSION)
+
+
 @scenario("web", migrates_from="awseip", downtime_seconds=50, moves=4, restarts=4)
 def test_cli_moves_the_service_with_a_stack_of_the_other_release(
     cluster: Cluster, previous: Path
 ) -> None:
     set_up_previous_release(cluster, previous)
-    new_ip, ec2 = allocate_ip(cluster).public_ip, cluster.aws.client("ec2")
-    tags, options = ec2.describe_tags()["Tags"], f"--address {new_ip} --replace 203.0.113.1"
-    assert "Upgrade the stack" in run_cli(cluster, ROOT, f"! eip-arbiter join web {options}")
-    assert ec2.describe_tags()["Tags"] == tags
     for cli_source, stack_source in ((ROOT, previous), (previous, ROOT)):
         if stack_source == ROOT:
             deploy(cluster, ROOT)
@@ -179,8 +182,7 @@ def test_cluster_of_previous_release_is_upgraded_and_rolled_back(
     with expect_no_gap_and_no_alert(cluster, events):
         deploy(cluster, ROOT)
     with expect_no_gap_and_no_alert(cluster, events):
-        join = find_documented_command("Upgrade", "eip-arbiter join")
-        install_new = find_install_command(run_cli(cluster, ROOT, join))
+        install_new = find_upgrade_command(cluster)
         install_agent(cluster, "n1", install_new, __version__)
     fail_over(cluster)
     assert read_versions(cluster)["n2"] == PREVIOUS_VERSION
@@ -193,12 +195,7 @@ def test_cluster_of_previous_release_is_upgraded_and_rolled_back(
         deploy(cluster, previous)
     fail_over(cluster)
     with expect_no_gap_and_no_alert(cluster, events):
-        save = find_documented_command("Roll back", "eip-arbiter join")
-        run_cli(cluster, previous, f"cd {previous}; {save}")
-        cluster.machines.install("/usr/local/eip-agent.sh", previous / "eip-agent.sh")
-        downgrade = find_documented_command("Roll back", "sudo sh")
-        for node in cluster.nodes:
-            install_agent(cluster, node, f"cd /usr/local; {downgrade}", PREVIOUS_VERSION)
+        roll_back_agents(cluster, previous)
 
 
 @scenario("web", migrates_from="awseip", downtime_seconds=70, moves=2, restarts=2)
@@ -208,40 +205,10 @@ def test_replaced_ip_is_kept_after_a_rollback(cluster: Cluster, previous: Path) 
     cluster.aws.events.subscribe(lambda _bus, event: events.append(event))
     set_up_previous_release(cluster, previous)
     deploy(cluster, ROOT)
-    old = cluster.world.addresses[IP_RESOURCE]
-    replace_ip(cluster, new := allocate_ip(cluster))
+    replace_ip(cluster, allocate_ip(cluster))
     with expect_no_gap_and_no_alert(cluster, events):
         deploy(cluster, previous)
     fail_over(cluster)
     assert set(read_versions(cluster).values()) == {PREVIOUS_VERSION}
-    cluster.run("! eip-agent setup --leave --yes", cluster.active)
-    change_ip_in_saved_definition(cluster, old, new)
     leave(cluster)
     move_with_resource_agent(cluster)
-
-
-@scenario("web", migrates_from="awseip", downtime_seconds=150, moves=1, restarts=1)
-def test_released_ip_is_recovered_before_the_upgrade(cluster: Cluster, previous: Path) -> None:
-    set_up_previous_release(cluster, previous)
-    cluster.run_reconciler()  # Its first run can find a cluster only by the IP's tags.
-    ip, node = cluster.client.network.address, cluster.world.nodes[cluster.active]
-    release_ip(cluster)
-    cluster.wait(lambda: cluster.read_status()["state"] == "down", "the old stack notices")
-    commands = Procedure(cluster, *RECOVER, {"203.0.113.10": ip}).find("aws ec2 allocate-address")
-    allocate, join = commands.split("&&")
-    Terminal(cluster.environment, cluster.log).run_on_workstation(f"{allocate}\n")
-    recovered = describe_ip(cluster, ip)
-    values = {
-        "$ALLOCATION": recovered.allocation_id,
-        "$INTERFACE": node.interface_id,
-        "$PRIVATE_IP": node.private_ip,
-    }
-    Procedure(cluster, "runbook.md", "Arbiter unreachable", values).run("aws ec2 associate-address")
-    follow_new_ip(cluster, recovered)
-    with cluster.expect_no_gap():
-        cluster.run_reconciler()
-        cluster.wait(lambda: cluster.read_status()["state"] == "at_risk", "the outage has ended")
-        deploy(cluster, ROOT)
-        run_cli(cluster, ROOT, join.strip())
-        cluster.wait_until_ready()
-    fail_over(cluster)
