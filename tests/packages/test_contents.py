@@ -29,6 +29,7 @@ EXPECTED_MODES = {
     "/etc/eip-agent/eip-agent.conf": 0o644,
     "/usr/bin/eip-agent": 0o755,
     "/usr/lib/eip-agent/eip-agent-alert": 0o755,
+    "/usr/lib/eip-agent/floating-ip": 0o755,
     "/usr/lib/eip-agent/metadata-guard": 0o755,
     "/usr/lib/eip-agent/eip-agent.pyz": 0o644,
     "/usr/lib/systemd/system/eip-agent.service": 0o644,
