@@ -9,6 +9,7 @@ import tempfile
 from pathlib import Path
 from xml.etree import ElementTree as ET
 
+from eip_agent import verdict_files
 from eip_agent.config import Settings, load_settings
 from eip_agent.fallback import reduce_state
 from eip_agent.pacemaker.setup import definitions, edits
@@ -133,9 +134,7 @@ def _build_settings(folder):
         for name in ("layout", "install")
     )
     template = (ROOT / "node_agent/etc/eip-agent.conf").read_bytes()
-    # The installer refuses a name with a digit, but keeps a line that an operator has added.
-    template += f"endpoint_url_ec2 = {SETTINGS['endpoint_url_ec2']}\n".encode()
-    assignments = [f"{name}={value}" for name, value in SETTINGS.items() if "2" not in name]
+    assignments = [f"{name}={value}" for name, value in SETTINGS.items()]
     text = install["apply_settings"](template, assignments, layout["build_zipapp"](), reset=False)
     (path := folder / "eip-agent.conf").write_bytes(text)
     return {"file": text.decode(), "values": dataclasses.asdict(load_settings(str(path), {}))}
@@ -152,7 +151,8 @@ def _build_definitions(agent):
     pair = '<nvpair id="ip-{0}" name="{0}" value="{1}"/>'
     sets = ("".join(pair.format(*item) for item in each.items()) for each in _PARAMETERS[agent])
     mover = _MOVER.format(agent, *sets)
-    replacement = definitions.build_replacement(ET.fromstring(mover))  # noqa: S314
+    wait_file = verdict_files.get_path(Settings.run_dir, "ip")
+    replacement = definitions.build_replacement(ET.fromstring(mover), wait_file)  # noqa: S314
     return {"mover": mover, "replacement": ET.tostring(replacement, "unicode")}
 
 

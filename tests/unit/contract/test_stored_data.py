@@ -16,18 +16,25 @@ from eip_agent.config import Settings, load_settings
 from eip_agent.pacemaker.setup import definitions, edits
 from eip_agent.storage import FileStorage
 from eip_arbiter.aws.ec2 import _parse_address, _parse_node
-from eip_arbiter.aws.routes import find_overlay_ips
+from eip_arbiter.aws.route_tags import find_overlay_ips
 from eip_contract import tags
 
+from tests.support.stored_samples import build_stored_samples
 from tests.unit.contract.test_released_formats import list_lost_paths
 
 RELEASES = sorted(Path(__file__).with_name("releases").glob("stored/*.json"))
 STACK = "eip-arbiter"
 
 
-@pytest.fixture(params=RELEASES, ids=lambda path: path.stem)
+@pytest.fixture(
+    scope="module",
+    params=[*RELEASES, pytest.param(None, marks=pytest.mark.slow)],
+    ids=lambda path: path.stem if path else "current",
+)
 def samples(request):
-    return json.loads(request.param.read_text())
+    """Return the samples of a release, or those that the next release would save."""
+    path = request.param
+    return json.loads(path.read_text() if path else json.dumps(build_stored_samples()))
 
 
 def to_tag_list(values):
