@@ -68,7 +68,8 @@ def deploy(cluster: Cluster, source: Path) -> None:
     """Update the stack in place to the code of a checkout."""
     cluster.log(f"The stack is updated from {source}")
     aws = cluster.aws
-    updated = Stack(translate(source / "template.yaml"), aws.context, former=aws.stack)
+    parameters = {"EnableOverlayIps": aws.stack.parameters["EnableOverlayIps"]}
+    updated = Stack(translate(source / "template.yaml", parameters), aws.context, former=aws.stack)
     updated.deploy()
     aws.stack = updated
     assert source / "layers/core/python" in aws.functions.get("Arbitration").spec.layers

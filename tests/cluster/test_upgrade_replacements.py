@@ -1,0 +1,217 @@
+"""A cluster that has migrated with 0.9.0 gets the package's own resource agents without a restart.
+
+The `setup` of 0.9.0 leaves a stock Dummy or IPaddr2, whose start does not wait for the IP.
+"""
+
+# ruff: noqa: F811 - the tests' parameters are the imported fixtures
+
+import contextlib
+import re
+import shlex
+import time
+from dataclasses import replace
+from xml.etree import ElementTree as ET
+
+from eip_agent import __version__
+
+from tests import ROOT
+from tests.cluster.harness import IP_RESOURCE
+from tests.cluster.harness.pacemaker import parse_log_time
+from tests.cluster.harness.procedures import (
+    expect_no_restart,
+    leave,
+    lose_power,
+    move_with_resource_agent,
+)
+from tests.cluster.harness.scenario import scenario
+from tests.cluster.test_migration import read_configuration
+from tests.cluster.test_terraform_and_ansible import TRIAL, Workstation
+from tests.cluster.test_upgrade import (
+    cluster,  # noqa: F401
+    deploy,
+    expect_no_gap_and_no_alert,
+    find_upgrade_command,
+    install_agent,
+    previous,  # noqa: F401
+    read_versions,
+    roll_back_agents,
+    set_up_previous_release,
+)
+from tests.deploy.releases import PREVIOUS_VERSION
+from tools.lab.cluster.network import AWS_INTERFACE
+
+SLOW_MOVE_SECONDS = 4.0
+"""Longer than the start of a stock resource agent, and shorter than the limit of the wait."""
+PRIMITIVE = f"//primitive[@id='{IP_RESOURCE}']"
+
+
+def query(cluster, xpath, file=""):
+    prefix = f"CIB_file={file}" if file else ""
+    return ET.fromstring(cluster.run(f'{prefix} cibadmin --query --xpath "{xpath}"'))  # noqa: S314
+
+
+def read_agent(cluster):
+    return ":".join(map(query(cluster, PRIMITIVE).get, ("class", "provider", "type")))
+
+
+class Tool:
+    """A tool such as `ha_cluster`, which renders its declarations with `pcs` and pushes them.
+
+    It declares the current resources, including the meta attributes that `setup` has added.
+    """
+
+    def __init__(self, cluster, definition):
+        self._cluster, self._resources = cluster, query(cluster, "//resources")
+        self.declare(definition)
+
+    def declare(self, definition):
+        """Change the agent and the parameters of the IP's resource."""
+        primitive, draft = self._resources.find(f".{PRIMITIVE}"), "/run/tool.xml"
+        pairs = primitive.iterfind("meta_attributes/nvpair")
+        meta = shlex.join(f"{pair.get('name')}={pair.get('value')}" for pair in pairs)
+        self._cluster.run(f"cibadmin --empty > {draft}")
+        self._cluster.run(f"pcs -f {draft} resource create {IP_RESOURCE} {definition} meta {meta}")
+        rendered = query(self._cluster, PRIMITIVE, draft)
+        primitive.attrib, primitive[:] = rendered.attrib, rendered[:]
+
+    def run(self):
+        xml = shlex.quote(ET.tostring(self._resources, "unicode"))
+        self._cluster.run(f"cibadmin --replace --scope resources --xml-text {xml}")
+        self._cluster.run("crm_resource --wait")
+
+
+def find_printed_definition(output_of_setup):
+    (definition,) = re.findall(r"(?m)^If a tool .*: (ocf:.*)$", output_of_setup)
+    return definition
+
+
+@contextlib.contextmanager
+def expect_no_effect(cluster):
+    """Require that a block causes no gap, no alert, no restart and no failed action."""
+    events = []
+    cluster.aws.events.subscribe(lambda _bus, event: events.append(event))
+    with expect_no_restart(cluster), expect_no_gap_and_no_alert(cluster, events):
+        yield
+        cluster.wait_until_ready()
+    assert cluster.pacemaker.list_failed_actions() == []
+
+
+def follow_advice_of_doctor(cluster, agent):
+    """Run the `setup` that doctor asks for, and return its output."""
+    advice = cluster.run("eip-agent doctor || true", cluster.active)
+    assert agent in advice
+    assert "Run: eip-agent setup" in advice
+    output = cluster.run("eip-agent setup --yes", cluster.active)
+    assert read_agent(cluster) == agent
+    for node in cluster.nodes:
+        assert "eip-agent setup" not in cluster.run("eip-agent doctor || true", node)
+    return output
+
+
+def assert_start_follows_move(cluster):
+    aws, usual, since = cluster.aws, cluster.aws.latencies, time.monotonic()
+    aws.latencies = replace(
+        usual, associate_seconds=(SLOW_MOVE_SECONDS,), other_move_seconds=SLOW_MOVE_SECONDS
+    )
+    cluster.switch_over()
+    aws.latencies = usual
+    (start,) = cluster.pacemaker.search_logs(
+        f"local execution of start operation for {cluster.service.resource} on {cluster.standby}"
+    )
+    assert parse_log_time(start) > cluster.world.moves(IP_RESOURCE, since)[-1].at
+    cluster.wait_until_unbanned()
+    cluster.wait_until_ready()
+
+
+@scenario("web", migrates_from="awseip", downtime_seconds=90, moves=3, restarts=3)
+def test_dummy_gets_the_wait_and_works_after_a_rollback(cluster, previous):
+    original = read_configuration(cluster)
+    set_up_previous_release(cluster, previous)
+    with expect_no_effect(cluster):
+        deploy(cluster, ROOT)
+        install_new = find_upgrade_command(cluster)
+        install_agent(cluster, cluster.active, install_new, __version__)
+        configuration = read_configuration(cluster)
+        refusal = cluster.run("! eip-agent setup --yes 2>&1", cluster.active)
+        assert f"must be running on {cluster.standby}." in refusal
+        assert read_configuration(cluster) == configuration
+        install_agent(cluster, cluster.standby, install_new, __version__)
+    assert read_agent(cluster) == "ocf:pacemaker:Dummy"
+
+    with expect_no_effect(cluster):
+        follow_advice_of_doctor(cluster, "ocf:eip-agent:Dummy")
+    assert_start_follows_move(cluster)
+
+    with expect_no_effect(cluster):
+        deploy(cluster, previous)
+        roll_back_agents(cluster, previous)
+    lose_power(cluster)
+    assert set(read_versions(cluster).values()) == {PREVIOUS_VERSION}
+    with expect_no_restart(cluster):
+        leave(cluster)
+    assert read_configuration(cluster) == original
+    move_with_resource_agent(cluster)
+
+
+@scenario("overlay", migrates_from="aws-vpc-move-ip", downtime_seconds=60, moves=1, restarts=1)
+def test_ipaddr2_gets_the_wait_and_ignores_the_ip_on_a_standby_node(cluster, previous):
+    ip = cluster.client.network.address
+    set_up_previous_release(cluster, previous)
+    assert read_agent(cluster) == "ocf:heartbeat:IPaddr2"
+    tool = Tool(cluster, f"ocf:heartbeat:IPaddr2 ip={ip} cidr_netmask=32 nic={AWS_INTERFACE}")
+    with expect_no_effect(cluster):
+        tool.run()
+        deploy(cluster, ROOT)
+        install_new = find_upgrade_command(cluster)
+        for node in cluster.nodes:
+            install_agent(cluster, node, install_new, __version__)
+        output = follow_advice_of_doctor(cluster, "ocf:eip-agent:IPaddr2")
+        tool.declare(find_printed_definition(output))
+        tool.run()
+
+    def count_probes():
+        return cluster.pacemaker.count_operations("probe", IP_RESOURCE, ".*")
+
+    with expect_no_effect(cluster):
+        probes, node = count_probes(), cluster.standby
+        cluster.run(f"ip address add {ip}/32 dev {AWS_INTERFACE}", node)
+        cluster.run(f"crm_resource --refresh --resource {IP_RESOURCE} --node {node}")
+        cluster.wait(lambda: count_probes() > probes, "the standby node is probed")
+    assert_start_follows_move(cluster)
+
+    with expect_no_effect(cluster):
+        deploy(cluster, previous)
+        roll_back_agents(cluster, previous)
+    leave(cluster)
+    assert read_agent(cluster) == "ocf:heartbeat:aws-vpc-move-ip"
+
+
+@scenario("hardened", migrates_from="awseip", downtime_seconds=30, moves=1, restarts=1)
+def test_dummy_that_a_tool_declares_is_never_restarted(cluster, tmp_path):
+    (home := tmp_path / "home").mkdir()
+    workstation = Workstation(cluster, home)
+    workstation.publish_previous_version()
+    workstation.pin(__version__, PREVIOUS_VERSION)
+    workstation.edit("web.tf", "= false", "= true")
+    workstation.edit("site.yml", "trial", "active")
+    workstation.follow(TRIAL)
+    cluster.has_arbiter = True
+    cluster.wait_until_ready()
+    assert set(read_versions(cluster).values()) == {PREVIOUS_VERSION}
+    tool = Tool(cluster, "ocf:pacemaker:Dummy")
+    tool.run()
+
+    with expect_no_effect(cluster):
+        deploy(cluster, ROOT)
+        workstation.pin(PREVIOUS_VERSION, __version__)
+        workstation.follow(TRIAL)
+        assert set(read_versions(cluster).values()) == {__version__}
+        assert read_agent(cluster) == "ocf:pacemaker:Dummy"
+        tool.run()
+
+    with expect_no_effect(cluster):
+        output = follow_advice_of_doctor(cluster, "ocf:eip-agent:Dummy")
+        tool.declare(find_printed_definition(output))
+        tool.run()
+        assert "Nothing to change" in cluster.run("eip-agent setup", cluster.active)
+    assert_start_follows_move(cluster)
