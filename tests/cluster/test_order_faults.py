@@ -76,3 +76,4 @@ def test_start_does_not_wait_while_the_ip_stays_in_another_partition(cluster):
     assert cluster.run(verdict, cluster.standby).strip() == "wait"
     partition_until_cluster_reacts(cluster)
     assert cluster.run(verdict, cluster.standby).strip() == "go"
+    cluster.power_off(cluster.standby)  # test_partitions has the merges.
