@@ -85,6 +85,7 @@ ORDERS: tuple[Facts, ...] = (
     ("primitive late", "order ip late"),
     ("primitive late", "order IP late kind=Optional"),
     ("primitive late", "order IP late score=0"),
+    ("primitive late", "order IP late kind=Serialize"),
     ("primitive late", "order late IP kind=Serialize"),
     ("primitive late", "order IP late symmetrical=false"),
     ("primitive late", "order late:stop IP:stop"),

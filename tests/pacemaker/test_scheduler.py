@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 from eip_agent.cluster import BeginMove, ClusterError, SetPreference
+from eip_agent.pacemaker import manager, scheduler
 
 from tests.pacemaker.clusters import (
     APP,
@@ -112,6 +113,32 @@ def test_service_could_run(cluster: OfflineCluster, case: str) -> None:
 def test_service_could_not_run(cluster: OfflineCluster, case: str) -> None:
     cluster.load(NO[case])
     assert not cluster.could_run()
+
+
+def prefer_n1(name, score):
+    return locate(name, "n1", score, "prefer")
+
+
+STICKY_EIP = primitive("eip", "resource-stickiness=100")
+LASTS = {
+    "stickiness": (build(STICKY_EIP), True),
+    "weaker preference": (build(STICKY_EIP, prefer_n1("eip", "50")), True),
+    "stronger preference": (build(STICKY_EIP, prefer_n1("eip", "200")), False),
+    "database": (build_database("5", meta="resource-stickiness=1"), True),
+    "database with a stronger preference": (
+        build_database("5", EIP_WITH_DB, prefer_n1("c", "500"), meta="resource-stickiness=1"),
+        False,
+    ),
+}
+
+
+@pytest.mark.parametrize("case", LASTS)
+def test_move_lasts_unless_pacemaker_would_undo_it(cluster, case):
+    cib, lasts = LASTS[case]
+    cluster.load(cib)
+    assert (
+        scheduler.would_move_last(manager.read_view(), "eip", "n2", str(cluster.scratch)) is lasts
+    )
 
 
 def test_prediction_ignores_the_preference_and_a_move_to_another_node(

@@ -73,10 +73,13 @@ def _can_get_ip(snapshot: Snapshot) -> bool:
 
 def _may_be_partitioned(snapshot: Snapshot) -> bool:
     """Return True if an unreachable peer might run the service, and merge with this node later."""
+    return bool(snapshot.lost_peers) and not _are_absent_peers_stopped(snapshot)
+
+
+def _are_absent_peers_stopped(snapshot: Snapshot) -> bool:
     cluster = snapshot.cluster
     has_sole_quorum = cluster.quorate and cluster.quorum_mode in EXCLUSIVE_QUORUM_MODES
-    are_peers_stopped = cluster.has_fencing or (has_sole_quorum and cluster.stops_without_quorum)
-    return bool(snapshot.lost_peers) and not are_peers_stopped
+    return cluster.has_fencing or (has_sole_quorum and cluster.stops_without_quorum)
 
 
 def _is_holder_serving(snapshot: Snapshot, name: str) -> bool:
@@ -88,7 +91,10 @@ def _is_holder_serving(snapshot: Snapshot, name: str) -> bool:
         return True
     report = snapshot.get_report(snapshot.get_holder(name))
     own = snapshot.get_report(snapshot.identity.instance_id)
-    if not (report and own and _may_be_partitioned(snapshot) and is_claim(report, name)):
+    if not (report and own and is_claim(report, name)) or _are_absent_peers_stopped(snapshot):
+        return False
+    # A cluster manager that has started in a partition does not list its peers as lost.
+    if not snapshot.lost_peers and report.node_name in snapshot.cluster.members:
         return False
     # A dead node's last report can also claim the IP, but it shows this node as reachable.
     node = snapshot.cluster.node_name

@@ -87,7 +87,7 @@ def check_setup(cluster):
         pytest.param(AWSEIP + WEB, TOGETHER, None, id="colocation"),
         pytest.param(AWSEIP + WEB, order("web", "eip"), None, id="earlier"),
         pytest.param(AWSEIP + WEB, order("eip", "web", STOPS), None, id="stops"),
-        pytest.param(AWSEIP + WEB, order("eip", "web", 'kind="Serialize"'), None, id="serialize"),
+        pytest.param(AWSEIP + WEB, order("eip", "web", 'kind="Serialize"'), "3", id="serialize"),
     ],
 )
 def test_only_an_order_after_the_ip_waits(cluster, resources, constraints, delay):

@@ -115,3 +115,10 @@ def test_upgraded_agent_publishes_that_it_has_the_resource_agents():
     assert node.run(5).changes == []
     node.set_cluster(without_resource_agents=frozenset({"n1"}))
     assert node.run(1).changes[0] == PublishInstanceId(N1)
+
+
+def test_node_that_has_started_in_a_partition_does_not_wait_while_the_holder_serves():
+    node = Node(fencing=False).run(20)
+    node.set_cluster(members={"n1": 1}, dc="n1")
+    node.set_report(N2, members=("n2",), resources=CLAIM, received_at_ms=node.now_ms())
+    assert get_verdict(node.run(1)) is Verdict.GO
