@@ -66,6 +66,25 @@ def test_service_starts_with_the_elastic_ip(cluster):
     assert_started_with_ip(cluster)
 
 
+@scenario("hardened", migrates_from="default-awseip", downtime_seconds=80, moves=2, restarts=4)
+def test_service_starts_with_the_elastic_ip_despite_faults_of_the_agents(cluster):
+    """The target's agent restarts during the first move. The source's is dead in the second."""
+    add_media_servers(cluster)
+    migrate(cluster)
+    cluster.ban(cluster.active)
+    cluster.wait_for_log(f"Requesting .* start operation for eip on {cluster.standby}")
+    cluster.run("sleep 0.3; systemctl restart eip-agent", cluster.standby)
+    cluster.wait_until_served(cluster.standby)
+    cluster.run("crm_resource --clear --resource website")
+    assert_started_with_ip(cluster)
+
+    source = cluster.active
+    cluster.run("systemctl stop eip-agent", source)
+    move_with_pacemaker(cluster)
+    cluster.run("systemctl start eip-agent", source)
+    assert_started_with_ip(cluster)
+
+
 @scenario(
     "auto-assigned-web", migrates_from="default-awseip", downtime_seconds=80, moves=2, restarts=4
 )

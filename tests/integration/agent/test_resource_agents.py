@@ -86,6 +86,13 @@ def test_wait_ends_although_the_verdict_stays(run, tmp_path, verdict, parameters
     assert count_sleeps(tmp_path) <= 21  # Each lasts at least 0.05 s.
 
 
+def test_wait_outlasts_a_restart_of_the_daemon(run, tmp_path):
+    (tmp_path / "verdict").write_text(f"wait {PID}\n")
+    restart = f"if grep -q {PID} verdict; then echo wait 0; else echo go {PID}; fi"
+    assert run("start", on_sleep=f'echo "$({restart})" > verdict') == SUCCESS
+    assert count_sleeps(tmp_path) == 2
+
+
 def test_start_wakes_the_daemon(run, tmp_path):
     os.mkfifo(tmp_path / "alerts")
     with os.fdopen(os.open(tmp_path / "alerts", os.O_RDWR | os.O_NONBLOCK), "rb") as pipe:

@@ -17,7 +17,14 @@ from tests.pacemaker.setup.test_setup import (
     follow_database,
     group,
 )
-from tests.support.agent.setup_cluster import IP, FakeCluster, build_primitive, describe_private_ips
+from tests.pacemaker.test_advice import find_last_command, follow
+from tests.support.agent.setup_cluster import (
+    IP,
+    FakeCluster,
+    build_primitive,
+    build_set,
+    describe_private_ips,
+)
 
 SECONDARY_IPS = {"n1": "10.0.1.20", "n2": "10.0.2.20"}
 
@@ -125,6 +132,32 @@ def test_interface_of_a_rule_takes_precedence_over_the_default(cluster, score):
     cib = cluster.read()
     values = [read_parameters(cib, cib.find(".//primitive"), node) for node in ("n1", "n2")]
     assert [each["nic"] for each in values] == ["eth0", "ens6"]
+
+
+@pytest.mark.parametrize(
+    ("mover", "name", "value", "new_name"),
+    [
+        (build_primitive("eip", "heartbeat:aws-vpc-move-ip", ip=IP), "interface", "ens6", "nic"),
+        (AWSEIP, "api_delay", "10", "api_delay"),
+    ],
+    ids=["interface", "api_delay"],
+)
+def test_parameter_of_the_group_is_refused_until_the_mover_has_it(  # noqa: PLR0917
+    cluster, capsys, mover, name, value, new_name
+):
+    cluster.start(group(build_set("instance_attributes", "inherited", {name: value}), mover, WEB))
+    assert cluster.run_setup() == 1
+    follow(cluster, find_last_command(capsys.readouterr().err))
+    assert (cluster.run_setup(), cluster.actions) == (0, [])
+    assert cluster.get_values("primitive[@id='eip']/instance_attributes")[new_name] == value
+
+
+def test_private_ip_of_the_group_is_compared(cluster, capsys):
+    cluster.start(group(build_rules("private_ip_address", SECONDARY_IPS), AWSEIP, WEB))
+    choose(cluster)
+    assert_refused(cluster, capsys, "Value=10.0.2.20")
+    choose(cluster, **SECONDARY_IPS)
+    assert cluster.run_setup() == 0
 
 
 def test_deprecated_address_is_ignored_next_to_ip(cluster):

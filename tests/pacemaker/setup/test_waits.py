@@ -201,3 +201,56 @@ def test_parameter_that_the_new_agent_lacks_is_refused_until_it_is_removed(clust
     assert_refused(cluster, capsys, "no parameter arp_count")
     follow(cluster, "crm_resource --resource eip --delete-parameter arp_count")
     assert cluster.run_setup() == 0
+
+
+@pytest.mark.parametrize(
+    ("timeout", "delay", "expected"),
+    [("", "3", "35s"), ("30s", "3", "35s"), ("30s", "20", "60s"), ("3min", "3", "3min")],
+)
+def test_timeout_of_the_start_covers_the_longest_wait(cluster, timeout, delay, expected):
+    start = f'<operations><op id="op" name="start" interval="0" timeout="{timeout}"/></operations>'
+    cluster.start(group(awseip(start if timeout else "", api_delay=delay), WEB))
+    before = cluster.describe_configuration()
+    assert cluster.run_setup() == 0
+    assert cluster.read().find(".//op[@name='start']").get("timeout") == expected
+    assert cluster.run_setup(leave=True) == 0
+    assert (cluster.describe_configuration(), cluster.actions) == (before, [])
+
+
+def test_longer_delay_of_an_operator_gets_a_longer_timeout(cluster):
+    cluster.start(group(AWSEIP, WEB))
+    assert cluster.run_setup() == 0
+    cluster.edit(".//primitive[@id='eip']//nvpair[@name='api_delay']", value="10")
+    assert (cluster.run_setup(), get_wait(cluster)) == (0, ("eip", "10"))
+    assert cluster.read().find(".//op[@name='start']").get("timeout") == "45s"
+
+
+def test_ip_that_follows_an_unordered_resource_is_refused(cluster, capsys):
+    media = build_primitive("media", "pacemaker:Dummy")
+    together = '<rsc_colocation id="c" rsc="service" with-rsc="web" score="INFINITY"/>'
+    cluster.start(WEB + group(AWSEIP, media), together)
+    cluster.resources, cluster.ips = ("web",), {"web": IP}
+    assert_refused(cluster, capsys, "join again with --resource eip")
+
+
+def test_mover_in_a_clone_is_refused(cluster, capsys):
+    meta = build_set("meta_attributes", "clone-meta", {"clone-max": "1"})
+    cluster.start(f'<clone id="clone">{group(AWSEIP, WEB)}{meta}</clone>')
+    assert_refused(cluster, capsys, "part of a clone")
+
+
+def test_node_that_is_shut_down_is_not_assumed_to_have_the_resource_agents(cluster, capsys):
+    cluster.start(group(AWSEIP, WEB))
+    cluster.edit(N2_ATTRIBUTE, name="other")
+    down = {"in_ccm": "false", "crmd": "offline", "join": "down", "expected": "down"}
+    cluster.edit("status/node_state[@uname='n2']", **down)
+    assert_refused(cluster, capsys, "must be running on n2")
+
+
+def test_stock_replacement_without_an_interface_is_refused_until_it_has_one(cluster, capsys):
+    cluster.start(group(OVERLAY, WEB))
+    use_stock_replacement(cluster)
+    follow(cluster, "crm_resource --resource eip --delete-parameter nic")
+    assert_refused(cluster, capsys, "needs the parameter nic")
+    follow(cluster, "crm_resource --resource eip --set-parameter nic --parameter-value ens5")
+    assert cluster.run_setup() == 0

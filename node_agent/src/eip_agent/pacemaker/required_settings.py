@@ -78,13 +78,15 @@ def list_stickiness_sets(cib: ET.Element) -> list[ET.Element]:
     return [each for each in sets if _list_set_values(cib, each, STICKINESS)]
 
 
-def list_values(cib: ET.Element, owners: Sequence[ET.Element], name: str) -> list[str]:
-    """Return the values of a meta attribute in some elements, their templates and shared sets."""
+def list_values(
+    cib: ET.Element, owners: Sequence[ET.Element], name: str, tag: str = "meta_attributes"
+) -> list[str]:
+    """Return the values of an attribute in some elements, their templates and shared sets."""
     values = []
     for owner in owners:
         templates = cib.findall(f"configuration/resources/template[@id='{owner.get('template')}']")
         for holder in (owner, *templates):
-            sets = [_resolve(cib, each) for each in holder.iterfind("meta_attributes")]
+            sets = [_resolve(cib, each) for each in holder.iterfind(tag)]
             sets.sort(key=lambda each: -parse_score(each.get("score", "")))
             values += [value for each in sets for value in _list_set_values(cib, each, name)]
     return values

@@ -14,6 +14,7 @@ import xml.etree.ElementTree as ET
 
 from eip_agent.cluster import ClusterError
 from eip_agent.pacemaker import own_agents
+from eip_agent.pacemaker.cib import parse_duration
 from eip_agent.pacemaker.runner import parse_xml
 from eip_agent.pacemaker.setup import SetupError
 from eip_agent.pacemaker.setup.edits import ID_PREFIX, build_attribute_set
@@ -28,9 +29,15 @@ _IPADDR2_PARAMETERS = {"ip": "ip", "address": "ip", "interface": "nic", "iflabel
 """The name in `IPaddr2` of each parameter of `aws-vpc-move-ip` that still matters."""
 _OVERLAY_DEFAULTS = {"cidr_netmask": "32", "nic": "eth0"}
 """`aws-vpc-move-ip` adds the IP in this way."""
+CONVERTED_PARAMETERS = (*_IPADDR2_PARAMETERS, "api_delay")
+"""The parameters of a mover from which a replacement's parameters are derived."""
 _WAIT_PARAMETERS = ("wait_file", "api_delay")
+_DELAY_PATH = "instance_attributes/nvpair[@name='api_delay']"
 _DEFAULT_DELAY_SECONDS = 3
 """The default `api_delay` of `awseip`. Other movers of an Elastic IP get it too."""
+_MAX_MOVE_SECONDS = 20
+_TIMEOUT_PER_WAIT = 1.5
+"""The resource agent waits this long for a move, within two thirds of its start's timeout."""
 _SLEEP_UNITS = {"": 1, "s": 1, "m": 60}
 _LOWEST_SCORE = "-INFINITY"
 """The score of a set of defaults. Among equal scores, the precedence depends on the version."""
@@ -63,6 +70,8 @@ def is_current(primitive: ET.Element, wait_file: str) -> bool:
     files = primitive.iterfind("instance_attributes/nvpair[@name='wait_file']")
     if wait_file and wait_file not in (each.get("value") for each in files):
         return False
+    if wait_file and get_start_timeout_seconds(primitive) < _get_needed_timeout_seconds(primitive):
+        return False
     return own_agents.is_own(primitive) or not (wait_file or primitive.get("type") == "IPaddr2")
 
 
@@ -80,6 +89,14 @@ def build_replacement(resource: ET.Element, wait_file: str = "") -> ET.Element:
     if not (wait_file or is_overlay):
         return primitive
     primitive.set("provider", own_agents.PROVIDER)
+    if is_overlay and primitive.find("instance_attributes/nvpair[@name='nic']") is None:
+        raise SetupError(
+            f"{name} needs {get_agent(primitive)}, which needs the parameter nic. Add that "
+            "parameter. See CHANGING A PARAMETER in man eip-agent."
+        )
+    # The operator can have changed the delay of a replacement that already waits.
+    has_delay = primitive.find(_DELAY_PATH) is not None
+    delay = _read_delay_seconds(primitive if has_delay else build_original(primitive))
     known = {*_IPADDR2_PARAMETERS.values(), *_OVERLAY_DEFAULTS} if is_overlay else set()
     for section in primitive.findall("instance_attributes"):
         section[:] = [each for each in section if each.get("name") not in _WAIT_PARAMETERS]
@@ -93,18 +110,42 @@ def build_replacement(resource: ET.Element, wait_file: str = "") -> ET.Element:
         elif section.get("id") == f"{ID_PREFIX}{name}-defaults":
             section.set("score", _LOWEST_SCORE)
     if wait_file:
-        delay = 0 if is_overlay else _read_delay_seconds(build_original(primitive))
+        delay = 0 if is_overlay and not has_delay else delay
         values = dict(zip(_WAIT_PARAMETERS, (wait_file, str(delay))))
         _add_parameters(primitive, f"{ID_PREFIX}{name}-wait", values)
+        _extend_start_timeout(primitive)
     return primitive
+
+
+def get_start_timeout_seconds(primitive: ET.Element) -> float:
+    """Return the timeout that a primitive's start operation has itself, or 0."""
+    starts = primitive.iterfind("operations/op[@name='start']")
+    return min((parse_duration(each.get("timeout", "")) for each in starts), default=0)
+
+
+def _get_needed_timeout_seconds(primitive: ET.Element) -> int:
+    return math.ceil((_MAX_MOVE_SECONDS + _read_delay_seconds(primitive)) * _TIMEOUT_PER_WAIT)
+
+
+def _extend_start_timeout(primitive: ET.Element) -> None:
+    """Make the start's timeout cover the longest wait."""
+    if get_start_timeout_seconds(primitive) >= (needed := _get_needed_timeout_seconds(primitive)):
+        return
+    if (operations := primitive.find("operations")) is None:
+        operations = ET.SubElement(primitive, "operations")
+    if operations.find("op[@name='start']") is None:
+        op_id = f"{ID_PREFIX}{primitive.get('id')}-start"
+        ET.SubElement(operations, "op", id=op_id, name="start", interval="0s")
+    for start in operations.iterfind("op[@name='start']"):
+        start.set("timeout", f"{needed}s")
 
 
 def _read_delay_seconds(mover: ET.Element) -> int:
     """Return the longest `api_delay` on any node. `awseip` passes that value to `sleep`."""
-    sections = mover.findall("instance_attributes/nvpair[@name='api_delay']/..")
+    sections = mover.findall(f"{_DELAY_PATH}/..")
     is_everywhere = any(each.find("rule") is None for each in sections)
     delays = [] if is_everywhere else [_DEFAULT_DELAY_SECONDS]
-    for pair in mover.iterfind("instance_attributes/nvpair[@name='api_delay']"):
+    for pair in mover.iterfind(_DELAY_PATH):
         match = re.fullmatch(r"\s*([0-9]*\.?[0-9]+)([sm]?)\s*", pair.get("value", ""))
         seconds = float(match[1]) * _SLEEP_UNITS[match[2]] if match else _DEFAULT_DELAY_SECONDS
         delays.append(math.ceil(seconds))

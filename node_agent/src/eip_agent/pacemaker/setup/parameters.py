@@ -20,6 +20,7 @@ from eip_agent.pacemaker.setup.definitions import (
     find_primitives,
     is_replacement,
 )
+from eip_agent.pacemaker.setup.edits import ID_PREFIX
 
 
 def read_parameters(cib: ET.Element, primitive: ET.Element, node: str) -> dict[str, str]:
@@ -31,9 +32,13 @@ def read_parameters(cib: ET.Element, primitive: ET.Element, node: str) -> dict[s
         ClusterError: Pacemaker does not know the node, or rejects the definition.
     """
     cib = copy.deepcopy(cib)
+    # A primitive inherits the parameters of its group.
+    path = f"configuration/resources//group/primitive[@id='{primitive.get('id')}']/.."
+    group = ET.Element("group", id=f"{ID_PREFIX}group")
+    group.extend([*cib.iterfind(f"{path}/instance_attributes"), primitive])
     for tag in ("resources", "constraints", "tags", "fencing-topology"):
         for section in cib.iterfind(f"configuration/{tag}"):
-            section[:] = [primitive] if tag == "resources" else []
+            section[:] = [group] if tag == "resources" else []
     for state in cib.iterfind("status/node_state"):
         state[:] = state.findall("transient_attributes")
     cib.set("validate-with", "none")  # The rest of the CIB can refer to the removed elements.
@@ -99,8 +104,6 @@ def _list_saved_mismatches(
 
     The other parameters can have changed on purpose since setup, and `setup --leave` updates them.
     """
-    if original.find("instance_attributes/nvpair[@name='private_ip_address']") is None:
-        return
     for node, values in _read_on_all_nodes(cib, original).items():
         if node in (status.get("private_ips") or {}) and (
             problem := _compare_private_ip(node, values, followed, status, has_default=False)

@@ -14,6 +14,7 @@ from eip_agent.pacemaker.setup.definitions import (
     build_replacement,
     find_primitives,
     get_agent,
+    get_start_timeout_seconds,
     is_current,
     is_replacement,
 )
@@ -46,9 +47,17 @@ def plan_replacements(
                 plan.warnings.append(f"{later[0]} can {problem}")
             else:
                 wait_file = verdict_files.get_path(run_dir, followed[name])
-        if not is_current(old, wait_file):
-            new[name] = build_replacement(old, wait_file)
-            _check_nodes(cluster, old, new[name])
+        if is_current(old, wait_file):
+            continue
+        # After a swap, Pacemaker would not find the copy of a clone running.
+        if view.configuration.is_cloned(name):
+            problem = f"Setup cannot change the agent of {name}, because it is part of a clone."
+            if not is_replacement(old):
+                raise SetupError(problem)
+            plan.warnings.append(problem)
+            continue
+        new[name] = build_replacement(old, wait_file)
+        _check_nodes(cluster, old, new[name])
     swaps.plan_swap(plan, view, cluster, list(new), lambda old: new[old.attrib["id"]])
     plan.notes += [
         f"If a tool such as ha_cluster declares {name}, change it there too before the tool's next "
@@ -60,9 +69,7 @@ def plan_replacements(
 
 def _check_nodes(cluster: Cluster, old: ET.Element, new: ET.Element) -> None:
     """Raise `NotReadyError` if a node that could take over today would lack the new agent."""
-    lacking = cluster.without_resource_agents if is_own(new) else frozenset()
-    # An offline node can have an agent of an older version only after an earlier setup.
-    if nodes := sorted(lacking if is_replacement(old) else lacking.intersection(cluster.members)):
+    if is_own(new) and (nodes := sorted(cluster.without_resource_agents)):
         raise NotReadyError(
             f"{old.get('id')} needs {get_agent(new)} on every node. Pacemaker and this version of "
             f"the agent must be running on {', '.join(nodes)}."
@@ -75,4 +82,6 @@ def _describe(primitive: ET.Element) -> str:
     pairs = (pair for each in sections if each.find("rule") is None for pair in each)
     words = (f"{pair.get('name')}={pair.get('value')}" for pair in pairs if pair.tag == "nvpair")
     has_rules = any(each.find("rule") is not None for each in sections)
-    return " ".join((get_agent(primitive), *words)) + ", and its rules" * has_rules
+    timeout = get_start_timeout_seconds(primitive)
+    operation = ["op", "start", f"timeout={timeout:.0f}s"] if timeout else []
+    return " ".join((get_agent(primitive), *words, *operation)) + ", and its rules" * has_rules

@@ -50,9 +50,9 @@ def _list_saved_values(replacement: ET.Element) -> list[str]:
 def find_obstacle(configuration: Configuration, name: str, followed: str) -> str:
     """Return why a primitive's start would not make its IP move, with the remediation, or ""."""
     own_parts, cib = configuration.find_own_parts(followed), configuration.cib
-    if name not in own_parts and set(own_parts).issubset(configuration.find_later(name)):
+    if name not in own_parts and not any(name in configuration.find_later(p) for p in own_parts):
         return (
-            f"the IP follows {followed}, which starts only after {name}. Leave, and join again "
+            f"the IP follows {followed}, which can start after {name}. Leave, and join again "
             f"with --resource {name}"
         )
     primitive = find_primitives(cib)[name]
