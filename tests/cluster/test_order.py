@@ -8,6 +8,7 @@ from pathlib import Path
 from tests.cluster.harness.pacemaker import parse_log_time
 from tests.cluster.harness.procedures import lose_power, migrate
 from tests.cluster.harness.scenario import scenario
+from tests.cluster.test_migration import join
 
 METADATA_LAG_SECONDS = 2.0
 """A lag that the default `api_delay` of `awseip` covers."""
@@ -70,7 +71,9 @@ def test_service_starts_with_the_elastic_ip(cluster):
 def test_service_starts_with_the_elastic_ip_despite_faults_of_the_agents(cluster):
     """The target's agent restarts during the first move. The source's is dead in the second."""
     add_media_servers(cluster)
-    migrate(cluster)
+    join(cluster)
+    cluster.run_setup(cluster.active)
+    cluster.wait_until_ready()
     cluster.ban(cluster.active)
     cluster.wait_for_log(f"Requesting .* start operation for eip on {cluster.standby}")
     cluster.run("sleep 0.3; systemctl restart eip-agent", cluster.standby)

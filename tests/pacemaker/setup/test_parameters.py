@@ -73,8 +73,7 @@ def run_doctor(cluster):
         pytest.param(
             SECONDARY_IPS, {"n1": "10.0.2.20", "n2": "10.0.1.20"}, "Value=10.0.1.20", id="swapped"
         ),
-        pytest.param({"n1": "10.0.1.20"}, SECONDARY_IPS, "Value=10.0.2.10", id="one default"),
-        pytest.param({}, SECONDARY_IPS, "Value=10.0.1.10", id="default"),
+        pytest.param({}, {"n2": "10.0.2.20"}, "Value=10.0.2.10", id="default"),
     ],
 )
 def test_other_private_ip_is_refused_until_the_arbiter_uses_it(cluster, capsys, named, chosen, tag):
@@ -83,6 +82,13 @@ def test_other_private_ip_is_refused_until_the_arbiter_uses_it(cluster, capsys, 
     assert_refused(cluster, capsys, tag)
     choose(cluster, **named)
     assert (cluster.run_setup(), cluster.actions) == (0, [])
+
+
+@pytest.mark.parametrize(("role", "exit_status"), [("Started", 0), ("Stopped", 1)])
+def test_secondary_ips_overrule_the_default_only_while_clients_use_them(cluster, role, exit_status):
+    cluster.start(group(AWSEIP, WEB), defaults={"target-role": role})
+    choose(cluster, **SECONDARY_IPS)
+    assert cluster.run_setup() == exit_status
 
 
 def test_private_ip_of_a_node_that_has_not_reported_is_not_assumed(cluster, capsys):

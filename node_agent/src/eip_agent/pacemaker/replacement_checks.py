@@ -23,7 +23,7 @@ def run_checks(view: ClusterView, cluster: Cluster, settings: Settings) -> Itera
     yield from _check_databases(view, cluster, ips, resources)
     try:
         followed = waits.find_replacements(view.configuration, cluster, ips, ())
-        for warning in parameters.compare(cib, followed, resources):
+        for warning in parameters.compare(cib, followed, resources, cluster.node_name):
             message, _, command = warning.partition(" Run on")
             yield Finding(Level.WARNING, "Private IP", message, f"Run on{command}")
         for name in followed:

@@ -9,6 +9,7 @@ import xml.etree.ElementTree as ET
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from eip_contract.report import ResourceState
 from eip_contract.tags import TAG_PRIVATE_IP_PREFIX
 
 from eip_agent.pacemaker import runner
@@ -52,7 +53,7 @@ def read_parameters(cib: ET.Element, primitive: ET.Element, node: str) -> dict[s
 
 
 def compare(
-    cib: ET.Element, followed: Mapping[str, str], resources: Mapping[str, Any]
+    cib: ET.Element, followed: Mapping[str, str], resources: Mapping[str, Any], node: str
 ) -> list[str]:
     """Compare each mover with the arbiter, and return the warnings about the replaced movers.
 
@@ -60,6 +61,7 @@ def compare(
         cib: The cluster's CIB.
         followed: The followed resource of each mover, and of each earlier replacement.
         resources: The agent's status, by followed resource.
+        node: This node's name.
 
     Raises:
         SetupError: The arbiter would move an IP differently than its mover does.
@@ -71,17 +73,23 @@ def compare(
             continue
         if is_replacement(primitive):
             warnings += _list_saved_mismatches(cib, build_original(primitive), resource, status)
-        elif mismatches := dict.fromkeys(_list_mismatches(cib, primitive, resource, status)):
+        elif mismatches := dict.fromkeys(_list_mismatches(cib, primitive, resource, status, node)):
             raise SetupError("\n".join(mismatches))
     return warnings
 
 
 def _list_mismatches(
-    cib: ET.Element, mover: ET.Element, followed: str, status: Mapping[str, Any]
+    cib: ET.Element, mover: ET.Element, followed: str, status: Mapping[str, Any], this_node: str
 ) -> Iterator[str]:
     name, ip = mover.attrib["id"], status["ip"].partition("/")[0]
     tables = (status.get("ec2_settings") or {}).get("route_tables")
-    is_stock = identify_agent(mover) in STOCK_AGENTS
+    # If clients use a secondary private IP now, an operator has overruled the mover's default.
+    active = (
+        this_node if status.get("state") == ResourceState.STARTED else status.get("active_node")
+    )
+    in_use = (status.get("private_ips") or {}).get(active)
+    is_overruled = active and (not in_use or in_use["chosen"] != in_use["primary"])
+    has_default = identify_agent(mover) in STOCK_AGENTS and not is_overruled
     for node, values in _read_on_all_nodes(cib, mover).items():
         keys = STOCK_AGENTS.get(identify_agent(mover), ())
         if (named := next((values[key] for key in keys if key in values), ip)) != ip:
@@ -93,7 +101,7 @@ def _list_mismatches(
                 f"{name} changes the route in {', '.join(unknown)}, but the arbiter does not. Run "
                 f"`eip-arbiter join` with --address {ip} {options}, and wait a minute."
             )
-        if problem := _compare_private_ip(node, values, followed, status, has_default=is_stock):
+        if problem := _compare_private_ip(node, values, followed, status, has_default=has_default):
             yield f"{name} {problem}"
 
 
@@ -147,7 +155,8 @@ def _compare_private_ip(
         return ""
     return (
         f"maps the Elastic IP to {wanted} on {node}, but the arbiter uses "
-        f"{known['chosen'] or 'no private IP'}. A tag changes that within a minute. Run on your "
+        f"{known['chosen'] or 'no private IP'}. If that is right, correct private_ip_address. "
+        "Otherwise, set a tag, which takes effect within a minute. Run on your "
         f"workstation, with ec2:CreateTags: aws ec2 create-tags --resources {known['instance_id']} "
         f"--tags Key={TAG_PRIVATE_IP_PREFIX}{followed},Value={wanted}"
     )
