@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import xml.etree.ElementTree as ET
+
 import pytest
 from eip_agent.config import Settings
 from eip_agent.finding import Level
@@ -156,6 +158,25 @@ def test_parameter_of_the_group_is_refused_until_the_mover_has_it(  # noqa: PLR0
     follow(cluster, find_last_command(capsys.readouterr().err))
     assert (cluster.run_setup(), cluster.actions) == (0, [])
     assert cluster.get_values("primitive[@id='eip']/instance_attributes")[new_name] == value
+
+
+def test_rules_of_the_group_are_refused_until_the_mover_has_them(cluster, capsys):
+    rules = build_rules("interface", {"n1": "ens5", "n2": "ens6"})
+    cluster.start(group(rules, build_primitive("eip", "heartbeat:aws-vpc-move-ip", ip=IP), WEB))
+    assert_refused(cluster, capsys, "the same value on each node")
+    cib = cluster.read()
+    own = build_rules("interface", {"n2": "ens6"}).replace('id="n2', 'id="own')
+    default = build_set("instance_attributes", "default", {"interface": "ens5"})
+    cib.find(".//primitive[@id='eip']").extend(map(ET.fromstring, (own, default)))
+    cluster.path.write_text(ET.tostring(cib, "unicode"))
+    assert (cluster.run_setup(), cluster.actions) == (0, [])
+
+
+def test_node_without_a_secondary_private_ip_is_refused(cluster, capsys):
+    cluster.start(group(AWSEIP, WEB))
+    choose(cluster, **SECONDARY_IPS)
+    cluster.private_ips["eip"]["n2"]["chosen"] = ""
+    assert_refused(cluster, capsys, "on n2, but the arbiter uses no private IP")
 
 
 def test_private_ip_of_the_group_is_compared(cluster, capsys):

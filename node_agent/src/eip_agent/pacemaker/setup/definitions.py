@@ -29,8 +29,6 @@ _IPADDR2_PARAMETERS = {"ip": "ip", "address": "ip", "interface": "nic", "iflabel
 """The name in `IPaddr2` of each parameter of `aws-vpc-move-ip` that still matters."""
 _OVERLAY_DEFAULTS = {"cidr_netmask": "32", "nic": "eth0"}
 """`aws-vpc-move-ip` adds the IP in this way."""
-CONVERTED_PARAMETERS = (*_IPADDR2_PARAMETERS, "api_delay")
-"""The parameters of a mover from which a replacement's parameters are derived."""
 _WAIT_PARAMETERS = ("wait_file", "api_delay")
 _DELAY_PATH = "instance_attributes/nvpair[@name='api_delay']"
 _DEFAULT_DELAY_SECONDS = 3
@@ -58,6 +56,11 @@ def get_agent(primitive: ET.Element) -> str:
 def is_replacement(primitive: ET.Element) -> bool:
     """Return True if setup has swapped a primitive's agent."""
     return primitive.find(ORIGINAL_PATH) is not None
+
+
+def list_converted_parameters(mover: ET.Element) -> list[str]:
+    """Return the parameters of a mover from which a replacement's parameters are derived."""
+    return list(_IPADDR2_PARAMETERS) if mover.get("type") == _OVERLAY_AGENT else ["api_delay"]
 
 
 def is_current(primitive: ET.Element, wait_file: str) -> bool:

@@ -83,7 +83,7 @@ def _list_mismatches(
 ) -> Iterator[str]:
     name, ip = mover.attrib["id"], status["ip"].partition("/")[0]
     tables = (status.get("ec2_settings") or {}).get("route_tables")
-    # If clients use a secondary private IP now, an operator has overruled the mover's default.
+    # The active node has a secondary private IP only if an operator has moved the IP or set a tag.
     active = (
         this_node if status.get("state") == ResourceState.STARTED else status.get("active_node")
     )
@@ -150,13 +150,14 @@ def _compare_private_ip(
                 f"{named} with the arbiter's. Run on {node}: eip-agent doctor"
             )
         return ""
-    wanted = named or (known["primary"] if has_default else known["chosen"])
+    wanted = named or (known["primary"] if has_default else known["chosen"] or known["primary"])
     if wanted == known["chosen"]:
         return ""
     return (
         f"maps the Elastic IP to {wanted} on {node}, but the arbiter uses "
-        f"{known['chosen'] or 'no private IP'}. If that is right, correct private_ip_address. "
-        "Otherwise, set a tag, which takes effect within a minute. Run on your "
+        f"{known['chosen'] or 'no private IP'}. If that is right, set private_ip_address as in "
+        "CHANGING A PARAMETER in man eip-agent. Otherwise, set a tag, which takes effect within a "
+        "minute. Run on your "
         f"workstation, with ec2:CreateTags: aws ec2 create-tags --resources {known['instance_id']} "
         f"--tags Key={TAG_PRIVATE_IP_PREFIX}{followed},Value={wanted}"
     )

@@ -51,7 +51,10 @@ def plan_replacements(
             continue
         # After a swap, Pacemaker would not find the copy of a clone running.
         if view.configuration.is_cloned(name):
-            problem = f"Setup cannot change the agent of {name}, because it is part of a clone."
+            problem = (
+                f"Setup cannot change the agent of {name}, because it is part of a clone. Take it "
+                "out of the clone, which can restart the service."
+            )
             if not is_replacement(old):
                 raise SetupError(problem)
             plan.warnings.append(problem)

@@ -112,7 +112,7 @@ def _describe_swap(old: ET.Element, new: ET.Element) -> str:
     if new is old:
         return f"Finish the interrupted change of {name}, and its maintenance mode."
     if get_agent(old) == agent:
-        return f"Make the start of {name} wait for the IP."
+        return f"Make the start of {name} wait for the IP, with a timeout that covers the wait."
     waits = new.find("instance_attributes/nvpair[@name='wait_file']") is not None
     reason = ", whose start waits for the IP" if waits else ""
     return f"Change the agent of {name} from {get_agent(old)} to {agent}{reason}."
