@@ -41,7 +41,8 @@ def move_with_pacemaker(cluster):
     cluster.run(f"crm_resource --clear --resource {cluster.service.top_resource}")
 
 
-MOVES = {"migrates_from": "default-awseip", "moves": 5, "restarts": 7}
+# The control's AWS CLI exceeds its timeouts on a busy machine.
+MOVES = {"migrates_from": "default-awseip", "needs_idle_machine": True, "moves": 5, "restarts": 7}
 
 
 @scenario("web", "three-web", downtime_seconds=200, **MOVES)
