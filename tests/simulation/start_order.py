@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from tests.simulation.world import World
 
 NEEDLESS_WAIT_SECONDS = 5.0
-"""How long an agent may need to learn that its start can end."""
+"""The time that an agent gets to notice that a start no longer needs to wait for its IP."""
 
 
 class StartOrderObserver:

@@ -18,7 +18,7 @@ def get_path(run_dir: str, name: str) -> str:
 
 
 def write(run_dir: str, verdicts: Mapping[str, Verdict]) -> None:
-    """Replace the files. After an error, the resource agent's own time limit still applies."""
+    """Write each verdict to its file. If that fails, the waiting start ends at its time limit."""
     for name, verdict in verdicts.items():
         path = get_path(run_dir, name)
         with contextlib.suppress(OSError):

@@ -163,7 +163,7 @@ def find_route_conflicts(
     read_entries: Callable[[str], Iterable[str]],
     region: str,
 ) -> Iterator[RouteConflict]:
-    """Yield the other routes to the addresses of a prefix list, which a failover does not move.
+    """Yield the routes that compete with a prefix list's route. A failover does not move them.
 
     AWS prefers a static route to a list's route, even if it is a blackhole, and chooses between two
     lists at random. A wider route and a propagated route lose against the list's entry. See

@@ -25,7 +25,7 @@ def list_overrides(primitive: ET.Element) -> tuple[str, ...]:
 
 
 def list_failed_probes(cib: ET.Element, node: str) -> tuple[str, ...]:
-    """Return the resources whose probes on this node have missed an agent that now exists.
+    """Return the resources that this node probed before their resource agent was installed.
 
     Pacemaker bans a resource from such a node until the resource's history is erased.
     """
