@@ -8,10 +8,13 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Any
 
+from eip_contract.ec2 import LEAVE_USER_AGENT
 from eip_contract.tags import TAG_CLUSTER
 
 _CALLER_KEY = "ec2:SourceInstanceARN"
 """The IAM condition key for the instance whose credentials have signed a request."""
+_NOT_FOR_LEAVING = {"aws:UserAgent": f"*{LEAVE_USER_AGENT}*"}
+"""The `StringNotLike` condition that hides a statement from the checks of `setup --leave`."""
 
 
 def get_policy_name(region: str, cluster: str) -> str:
@@ -82,5 +85,5 @@ def _allow(
     callers: list[str], action: str | list[str], resource: str | list[str]
 ) -> dict[str, Any]:
     """Return a statement that applies only to the instances whose ARNs are in `callers`."""
-    condition = {"ArnEquals": {_CALLER_KEY: callers}}
+    condition = {"ArnEquals": {_CALLER_KEY: callers}, "StringNotLike": dict(_NOT_FOR_LEAVING)}
     return {"Effect": "Allow", "Action": action, "Resource": resource, "Condition": condition}

@@ -88,6 +88,16 @@ def test_fallback_policy_allows_only_the_own_address_and_interface(
     assert get_outcome(ec2.stop_instances, InstanceIds=[node.instance_id]) == DENIED
 
 
+def test_fallback_policy_does_not_apply_to_the_checks_of_leaving(
+    aws: AwsEmulator, world: World
+) -> None:
+    world.enable_fallback()
+    ec2 = aws.client("ec2", "n1", user_agent_extra="exec-env/eip-agent-leave")
+    assert get_outcome(ec2.describe_addresses) == DENIED
+    world.allow_actions("own", "ec2:DescribeAddresses")
+    assert get_outcome(ec2.describe_addresses) == "ok"
+
+
 def test_instance_that_the_policy_does_not_name_is_denied(aws: AwsEmulator, world: World) -> None:
     world.enable_fallback()
     aws.sessions["n1"] = f"{world.role}/i-0123456789abcdef0"

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 
 _TAG_PREFIXES = ("aws:ResourceTag/", "ec2:ResourceTag/")
 _VIA_SERVICE, _SOURCE_INSTANCE = "kms:ViaService", "ec2:SourceInstanceARN"
+_USER_AGENT = "aws:UserAgent"
 _ADDRESS_OPERATIONS = ("AssociateAddress", "DisassociateAddress")
 _VARIABLE = re.compile(r"\$\{([^}]+)\}")
 
@@ -45,7 +46,8 @@ def authorize(request: Request, context: StackContext, session: str | None) -> N
     Raises:
         WireError: `UnauthorizedOperation`.
     """
-    caller_keys = {}
+    agent = request.headers.get("user-agent")
+    caller_keys = {_USER_AGENT: agent} if agent else {}
     if session:
         name, _, instance_id = session.partition("/")
         statements = _list_statements(context, f"arn:aws:iam::{context.account_id}:role/{name}")
@@ -167,6 +169,9 @@ def _applies(statement: Mapping[str, Any], action: str, arn: str, keys: Mapping[
 
 
 def _is_condition_met(operator: str, key: str, expected: Sequence[str], value: str | None) -> bool:
+    if (operator, key) == ("StringNotLike", _USER_AGENT):
+        # As in IAM, a negated operator is met if the request lacks the key.
+        return value is None or not any(fnmatchcase(value, pattern) for pattern in expected)
     if key.startswith(_TAG_PREFIXES) or key in (_VIA_SERVICE, _SOURCE_INSTANCE):
         match operator:
             case "Null":

@@ -13,6 +13,11 @@ Ec2Object = Mapping[str, Any]
 
 DESTINATION_KEYS = ("DestinationCidrBlock", "DestinationIpv6CidrBlock", "DestinationPrefixListId")
 """The fields in which EC2 can return a route's destination."""
+LEAVE_USER_AGENT = "eip-agent-leave"
+"""The word in the User-Agent of the calls with which `eip-agent setup --leave` checks permissions.
+
+The fallback's policy does not apply to these calls, so they have only the permissions that remain.
+"""
 _PREFIX_LIST_PATTERN = re.compile(r"pl-[0-9a-f]+")
 
 
