@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 from eip_arbiter.api.handler import ACTIONS
-from eip_arbiter_cli import client
+from eip_arbiter_cli import errors
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 
 from tests import ROOT
@@ -217,7 +217,7 @@ def test_cli_shows_clusters_and_denies_changes(
         f"remove-node {cluster.id} n2 --state-only --yes",
     ):
         result = run(*command.split())
-        assert result.status == client.ExitCode.UNREACHABLE, (command, result)
+        assert result.status == errors.ExitCode.UNREACHABLE, (command, result)
         assert "OperatorPolicyArn" in result.err, command
         assert "Arbiter unreachable" not in result.err
     assert take_snapshot(aws) == before

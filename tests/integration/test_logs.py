@@ -113,7 +113,7 @@ def test_each_function_logs_its_own_request_id_and_the_location_of_the_caller(
                 "Table read failed",
                 "dashboard/pages.py",
             ),
-            (aws.invoke("Reconciler", {}), "Tag scan failed", "reconciler/loop.py"),
+            (aws.invoke("Reconciler", {}), "Tag scan failed", "reconciler/tags.py"),
         ]
 
     for invocation, message, module in expected:

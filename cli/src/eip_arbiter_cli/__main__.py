@@ -7,8 +7,9 @@ import sys
 
 import click
 
-from eip_arbiter_cli.client import CommandError, ExitCode, logger
 from eip_arbiter_cli.commands import cli
+from eip_arbiter_cli.debug_log import logger
+from eip_arbiter_cli.errors import CommandError, ExitCode
 from eip_arbiter_cli.options import Context
 
 

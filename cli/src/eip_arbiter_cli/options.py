@@ -19,7 +19,10 @@ import click
 from rich.console import RenderableType
 
 from eip_arbiter_cli import client, output
-from eip_arbiter_cli.client import CommandError, ControlPlane, ExitCode
+from eip_arbiter_cli.client import ControlPlane
+from eip_arbiter_cli.config_file import read_config
+from eip_arbiter_cli.debug_log import enable_logging
+from eip_arbiter_cli.errors import CommandError, ExitCode
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 
@@ -64,7 +67,7 @@ class Context:
             return stack
         if any(os.environ.get(variable) for variable in _AWS_VARIABLES.get(name, ())):
             return ""
-        return client.read_config().get(name, "")
+        return read_config().get(name, "")
 
     @cached_property
     def control_plane(self) -> ControlPlane:
@@ -155,7 +158,7 @@ def _remember_option(click_context: click.Context, parameter: click.Parameter, v
         click_context.ensure_object(Context).options[parameter.name] = value
     # Click sets `resilient_parsing` during shell completion, where a log would garble the prompt.
     if value and parameter.name == "debug" and not click_context.resilient_parsing:
-        client.enable_logging()
+        enable_logging()
 
 
 def combine(*decorators: Callable[[Any], Any]) -> Callable[[Command], Command]:

@@ -18,7 +18,7 @@ from concurrent.futures import ThreadPoolExecutor
 from ipaddress import ip_network
 from typing import Any
 
-from eip_arbiter_cli.client import CommandError, ExitCode
+from eip_arbiter_cli.errors import CommandError, ExitCode
 from eip_arbiter_cli.output import SEVERITY_STYLES, print_notice
 
 _INTERVAL_SECONDS = 0.1

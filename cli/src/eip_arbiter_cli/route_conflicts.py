@@ -15,7 +15,7 @@ from eip_contract.ec2 import (
 from eip_contract.tags import read_route_declarations
 
 from eip_arbiter_cli.account import Account, PreconditionError
-from eip_arbiter_cli.client import CommandError
+from eip_arbiter_cli.errors import CommandError
 
 _MAX_SHOWN = 10
 """The most conflicts that one message lists."""

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 from eip_arbiter_cli.account import Account
-from eip_arbiter_cli.client import ExitCode
+from eip_arbiter_cli.errors import ExitCode
 from eip_arbiter_cli.network import _check_internet_route
 
 from tests.integration.cli.test_commands import make_healthy

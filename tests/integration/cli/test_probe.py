@@ -14,7 +14,8 @@ from typing import Any
 
 import pytest
 from eip_arbiter_cli import moves, probe
-from eip_arbiter_cli.client import CommandError, ControlPlane, ExitCode
+from eip_arbiter_cli.client import ControlPlane
+from eip_arbiter_cli.errors import CommandError, ExitCode
 from eip_arbiter_cli.probe import Probe
 
 from tests.integration.cli.test_commands import make_healthy
