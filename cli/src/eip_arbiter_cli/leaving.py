@@ -14,10 +14,8 @@ from eip_contract.tags import (
 
 from eip_arbiter_cli import fallback_plan, options
 from eip_arbiter_cli.account import Account, PreconditionError
+from eip_arbiter_cli.addresses import index_registered_addresses
 from eip_arbiter_cli.client import get_operator_name
-from eip_arbiter_cli.join_plan import (
-    index_registered_addresses,
-)
 from eip_arbiter_cli.membership import find_nodes
 from eip_arbiter_cli.options import Context, global_options_and_context
 from eip_arbiter_cli.untagging import (

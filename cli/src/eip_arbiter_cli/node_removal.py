@@ -17,10 +17,8 @@ from eip_contract.tags import (
 from eip_arbiter_cli import fallback_plan, installer, options
 from eip_arbiter_cli.account import Account, PreconditionError
 from eip_arbiter_cli.client import get_operator_name
+from eip_arbiter_cli.ec2_view import Ec2View, read_tagged_addresses
 from eip_arbiter_cli.errors import AccessDeniedError, CommandError
-from eip_arbiter_cli.join_plan import (
-    JoinPlanner,
-)
 from eip_arbiter_cli.options import Context, global_options_and_context
 from eip_arbiter_cli.output import format_address
 from eip_arbiter_cli.untagging import (
@@ -61,7 +59,8 @@ def remove_node(context: Context, /, cluster: str, node: str, **arguments: Any) 
     if instances and not account.status["addresses"]:
         # Refuse if the cluster's addresses belong to another stack, because only that stack's
         # arbiter knows whether the instance is the active node.
-        JoinPlanner(account, instances).load_addresses()
+        view = Ec2View(account.find_elastic_ips(), account.find_route_tables(instances))
+        read_tagged_addresses(account, view)
     if instance_id not in registered and not instances:
         problem = f"Several instances are named {node}" if ids else f"{cluster} has no node {node}"
         command = account.build_command("status", "--verbose")

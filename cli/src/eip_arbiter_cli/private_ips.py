@@ -14,6 +14,9 @@ from eip_contract.tags import TAG_PRIVATE_IP_PREFIX
 
 from eip_arbiter_cli.account import Account
 
+SEVERAL_ADDRESSES_HINT = "See 'Several addresses' in docs/network.md."
+"""The remediation for nodes that have too few private IPs for their Elastic IPs."""
+
 
 def propose_private_ips(
     interface: Ec2Object,

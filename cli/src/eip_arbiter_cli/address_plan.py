@@ -1,0 +1,270 @@
+"""Check the floating IPs that `join` adds or repairs, and plan their tags."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import count
+
+from eip_contract.ec2 import Ec2Object, list_private_ips
+from eip_contract.tags import (
+    DEFAULT_RESOURCE,
+    TAG_CLUSTER,
+    TAG_PRIVATE_IP_INDEX,
+    TAG_REPLACES,
+    TAG_RESOURCE,
+    TAG_ROUTE_PREFIX,
+    TAG_ROUTES,
+    TAG_STACK,
+    RouteDeclaration,
+    get_tags,
+    read_route_declarations,
+)
+
+from eip_arbiter_cli.account import (
+    Account,
+    Change,
+    PreconditionError,
+    validate_tag,
+)
+from eip_arbiter_cli.addresses import (
+    index_registered_addresses,
+    is_route_destination,
+)
+from eip_arbiter_cli.ec2_view import ClusterAddresses, Ec2View
+from eip_arbiter_cli.private_ips import (
+    SEVERAL_ADDRESSES_HINT,
+)
+
+_RECOVER_IP_HINT = "See 'Recover a released Elastic IP' in docs/operations.md."
+"""The remediation for an Elastic IP that the cluster has, but EC2 does not."""
+
+
+@dataclass(frozen=True)
+class AddressPlanner:
+    """Plans the tags of a cluster's floating IPs.
+
+    Attributes:
+        account: The account that contains the cluster.
+        view: What EC2 shows, without an Elastic IP that is being replaced.
+        nodes: The cluster's instances.
+        interfaces: The network interface that receives the floating IPs, by instance ID.
+        addresses: The cluster's addresses. `plan` adds the requested ones.
+        replaced_ip: The Elastic IP that the requested one replaces, or "".
+        planned_tables: The IDs of the route tables that will declare each overlay IP, by address.
+        warnings: The problems that `plan` has found, and that do not stop `join`.
+    """
+
+    account: Account
+    view: Ec2View
+    nodes: Sequence[Ec2Object]
+    interfaces: Mapping[str, Ec2Object]
+    addresses: ClusterAddresses
+    replaced_ip: str
+    planned_tables: dict[str, Sequence[str]] = field(default_factory=dict)
+    warnings: list[str] = field(default_factory=list)
+
+    def plan(self, requested: Mapping[str, str | None], table_ids: Sequence[str]) -> list[Change]:
+        """Return the changes that tag the requested addresses, and restore the others' tags.
+
+        Args:
+            requested: The --resource value of each address, or None if the user omitted it.
+            table_ids: The --route-table values.
+
+        Raises:
+            PreconditionError: The cluster cannot use an address.
+        """
+        changes = []
+        for address, resource in requested.items():
+            if resource:
+                self._check_resource_change(address, resource)
+            if address in self.view.elastic_ips:
+                changes += self._plan_elastic_ip(address, resource)
+            else:
+                changes += self._plan_overlay_ip(address, resource, table_ids)
+        # A released Elastic IP, or an overlay IP without a route, has nothing that could be tagged.
+        for address in sorted(self.addresses.resources.keys() - requested.keys()):
+            if address in self.view.elastic_ips:
+                changes += self._plan_elastic_ip(address, None)
+            elif self.view.find_targets(address):
+                changes += self._plan_overlay_ip(address, None, ())
+            elif not is_route_destination(address):
+                self.warnings.append(f"The Elastic IP {address} was released. {_RECOVER_IP_HINT}")
+        self._check_unique_resources()
+        return changes
+
+    def _check_resource_change(self, address: str, resource: str) -> None:
+        """Warn if --resource changes the followed resource of one of the cluster's addresses.
+
+        Raises:
+            PreconditionError: The arbiter has granted the address, so it would keep the old
+                resource, on which the agents would no longer report.
+        """
+        if (current := self.addresses.resources.get(address, resource)) == resource:
+            return
+        registered = index_registered_addresses(self.account).get(address)
+        if registered and registered["granted_by"]:
+            raise PreconditionError(
+                f"{address} follows the resource {current}, which cannot change while the address "
+                "is in use. See 'Change the followed resource' in docs/operations.md."
+            )
+        self.warnings.append(
+            f"{address} will follow the resource {resource} instead of {current}, and "
+            f"moves to the node that runs {resource}."
+        )
+
+    def _check_available(self, address: str, cluster: str | None, stack: str | None) -> None:
+        """Raise PreconditionError if the cluster cannot use the address.
+
+        `cluster` and `stack` come from the address's tags, and must not name another cluster or
+        stack. Each is None if the tags lack that value, and `cluster` can also be "". An address
+        that is new to the cluster must be unused, or point to exactly one node.
+        """
+        self.account.check_cluster(address, cluster)
+        self.account.check_stack(address, stack)
+        # A recovered Elastic IP has no tags, and can have another user by now.
+        is_ours = address in self.addresses.resources and (
+            cluster or address not in self.view.elastic_ips
+        )
+        targets = {} if is_ours else self.view.find_targets(address)
+        node_interfaces = {item["NetworkInterfaceId"] for item in self.interfaces.values()}
+        # `source` is a route table ID for an overlay IP, and the address itself for an Elastic IP.
+        for source, target in targets.items():
+            if target not in node_interfaces:
+                location = target if source == address else f"{target} via {source}"
+                if instance_id := self.view.elastic_ips.get(address, {}).get("InstanceId"):
+                    location = f"{target} of {instance_id}"
+                raise PreconditionError(
+                    f"{address} is in use on {location}, which this cluster does not use. If the "
+                    "instance is a node, add it with --node. Otherwise, detach the address first."
+                )
+        if len(set(targets.values())) > 1:
+            routes = ", ".join(f"{table_id} to {target}" for table_id, target in targets.items())
+            message = f"{address} is routed to several nodes: {routes}. Fix the routes first."
+            raise PreconditionError(message)
+
+    def _plan_elastic_ip(self, ip: str, resource: str | None) -> list[Change]:
+        """Check that the cluster can use an Elastic IP, and plan the IP's tags.
+
+        `resource` is the --resource value for this address, or None if the user omitted it.
+        """
+        address = self.view.elastic_ips[ip]
+        tags = get_tags(address)
+        self._check_available(ip, tags.get(TAG_CLUSTER), tags.get(TAG_STACK))
+        desired = {TAG_CLUSTER: self.account.cluster}
+        if self.replaced_ip and ip not in self.addresses.resources:
+            desired[TAG_REPLACES] = self.replaced_ip
+        if ip not in self.addresses.private_ip_indexes:
+            # The Elastic IP is new to the cluster, so choose its private IP index. If the Elastic
+            # IP is already associated with a node, keep the index of that private IP. Otherwise,
+            # use the lowest index that none of the cluster's Elastic IPs uses.
+            used_indexes = self.addresses.private_ip_indexes.values()
+            index = next(index for index in count() if index not in used_indexes)
+            for interface in self.interfaces.values():
+                is_target = interface["NetworkInterfaceId"] == address.get("NetworkInterfaceId")
+                if is_target and address.get("PrivateIpAddress") in list_private_ips(interface):
+                    index = list_private_ips(interface).index(address["PrivateIpAddress"])
+            # A secondary private IP is identified by its value, so any unused index will do.
+            while index and index in used_indexes:
+                index += 1
+            for other_ip, other_index in self.addresses.private_ip_indexes.items():
+                if other_index == index:
+                    problem = f"{ip} and {other_ip} would use the same private IP on each node"
+                    raise PreconditionError(f"{problem}. {SEVERAL_ADDRESSES_HINT}")
+            self.addresses.private_ip_indexes[ip] = index
+        # Index 0 is the default, so it needs a tag only to overwrite an old value.
+        if self.addresses.private_ip_indexes[ip] or TAG_PRIVATE_IP_INDEX in tags:
+            desired[TAG_PRIVATE_IP_INDEX] = str(self.addresses.private_ip_indexes[ip])
+        resource = (
+            resource
+            or self.addresses.resources.get(ip)
+            or tags.get(TAG_RESOURCE)
+            or DEFAULT_RESOURCE
+        )
+        desired[TAG_RESOURCE] = self.addresses.resources[ip] = validate_tag(
+            ip, TAG_RESOURCE, resource
+        )
+        desired[TAG_STACK] = self.account.control_plane.stack_name
+        return self.account.build_tagging(
+            f"the Elastic IP {ip}", {address["AllocationId"]: tags}, desired
+        )
+
+    def _plan_overlay_ip(
+        self, destination: str, resource: str | None, table_ids: Sequence[str]
+    ) -> list[Change]:
+        """Check an overlay IP and plan the tags that declare it on its route tables.
+
+        No route is planned, because the arbiter creates the routes when it first grants the IP to
+        the node that runs the followed resource.
+
+        Args:
+            destination: The overlay IP as a route destination.
+            resource: The --resource value for this address, or None if the user omitted it.
+            table_ids: Route tables to tag in addition to those that already have the address.
+        """
+        control_plane = self.account.control_plane
+        tables = {table["RouteTableId"]: table for table in self.view.route_tables}
+        if unknown := [table_id for table_id in table_ids if table_id not in tables]:
+            problem = f"{unknown[0]} is not a route table in the nodes' VPC"
+            raise PreconditionError(f"{problem}. Available tables: {', '.join(tables)}")
+        # Each route table's existing tag for this overlay IP, by table ID.
+        declarations = {
+            table_id: declaration
+            for table_id, table in tables.items()
+            if (declaration := read_route_declarations(table).get(destination))
+        }
+        selected = sorted({*table_ids, *declarations, *self.view.find_targets(destination)})
+        if not selected:
+            raise PreconditionError(
+                f"{destination.partition('/')[0]} is not an Elastic IP in the stack's region, and "
+                "has no route. For a new overlay IP, add --route-table for each table that its "
+                f"clients and nodes use: {', '.join(tables)}"
+            )
+        if len({node["VpcId"] for node in self.nodes}) > 1:
+            raise PreconditionError("An overlay IP requires all nodes to be in the same VPC")
+        if control_plane.parameters.get("EnableOverlayIps") != "true":
+            raise PreconditionError(
+                "Overlay IPs are not enabled in the stack. Deploy it again with "
+                "EnableOverlayIps=true. Run: sam build && sam deploy --guided"
+            )
+        # If no table declares the address yet, the check must still run once, because it also
+        # verifies where the address's existing routes point.
+        existing = [*declarations.values()] or [RouteDeclaration("", {})]
+        for cluster, options in existing:
+            self._check_available(destination, cluster, options.get("stack"))
+        self.addresses.overlay_tables.setdefault(destination, set()).update(selected)
+        self.planned_tables[destination] = selected
+        self.addresses.resources[destination] = resource or self.addresses.resources.get(
+            destination, "vip"
+        )
+        updated = existing[0].options | {
+            "resource": self.addresses.resources[destination],
+            "stack": control_plane.stack_name,
+        }
+        pairs = [f"{key}={value}" for key, value in updated.items() if key != "cluster"]
+        tag_value = " ".join([self.account.cluster, *pairs])
+        desired = {TAG_ROUTES: "yes", TAG_ROUTE_PREFIX + destination: tag_value}
+        # The stack has a `RouteTablesRole` if another account owns the route tables. This command
+        # cannot tag the tables in that account, so the user must do it.
+        if control_plane.outputs.get("RouteTablesRole"):
+            tags = " ".join(f"'Key={key},Value={value}'" for key, value in desired.items())
+            self.warnings.append(
+                "Another account owns the route tables. If they are not tagged yet, tag them in "
+                "that account. You need ec2:CreateTags. "
+                f"Run: aws ec2 create-tags --resources {' '.join(selected)} --tags {tags} "
+                + self.account.region_option
+            )
+            return []
+        current_tags = {table_id: get_tags(tables[table_id]) for table_id in selected}
+        return self.account.build_tagging(", ".join(selected), current_tags, desired)
+
+    def _check_unique_resources(self) -> None:
+        """Raise PreconditionError if two addresses have the same resource ID."""
+        for address, resource in self.addresses.resources.items():
+            for other_address, other_resource in self.addresses.resources.items():
+                if other_resource == resource and other_address != address:
+                    problem = f"{address} and {other_address} would both be the resource {resource}"
+                    raise PreconditionError(
+                        f"{problem}. To add an IP, pass a --resource for each --address. "
+                        "To replace an IP, pass --replace OLD-IP."
+                    )
