@@ -95,6 +95,10 @@ class FakeEc2:
             if instance_id not in self.model.untagged | self.model.terminated
         }
 
+    def describe_tagged_interfaces(self) -> Mapping[str, str]:
+        """Return the interfaces of the tagged instances, which have the same tags here."""
+        return {node.interface_id: "" for _, node in self.describe_tagged_nodes().values()}
+
     def describe_tagged(self, cluster_id: str | None = None) -> dict[str, TaggedAddresses]:
         """Return the tagged Elastic IPs and their associations, by cluster."""
         now = self._begin_read()

@@ -101,6 +101,10 @@ class FakeAws:
             addresses[cluster] = TaggedAddresses((address,), {allocation_id: association})
         return TagScan(addresses)
 
+    def describe_tagged_interfaces(self) -> Mapping[str, str]:
+        """Return the interface of each node, without tag errors."""
+        return {node.interface_id: "" for _, node in self.describe_tagged_nodes().values()}
+
     def describe_tagged_nodes(self) -> Mapping[str, tuple[str, Node]]:
         """Return the cluster ID and the node for each instance ID."""
         return {

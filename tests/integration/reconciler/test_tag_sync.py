@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -248,7 +249,7 @@ class TestAddressSync:
         assert set(cluster.snapshot.addresses) == {"vip"}
         assert "registered with" not in local_reconciler.problems
 
-    def test_new_address_with_resource_name_of_retired_address_is_reported(
+    def test_new_address_with_resource_name_of_untagged_address_is_reported(
         self, ec2: Any, local_reconciler: LocalReconciler
     ) -> None:
         untag(ec2, self.allocation_id(local_reconciler))
@@ -257,18 +258,24 @@ class TestAddressSync:
         local_reconciler.run_once(7_200)
         assert f"but tagged on {new_address['PublicIp']}" in local_reconciler.problems
 
-    def test_retagging_for_another_cluster_puts_cluster_at_risk_while_its_nodes_report(
+    def test_address_is_removed_only_after_another_cluster_has_its_tag_and_its_traffic(
         self,
         aws: AwsEmulator,
-        ec2: Any,
         local_reconciler: LocalReconciler,
         local: LocalArbiter,
-        monkeypatch: pytest.MonkeyPatch,
+        new_cluster: Callable[..., Cluster],
     ) -> None:
+        ec2, other = aws.client("ec2", "inspector"), new_cluster(resources=())
+        allocation_id = self.allocation_id(local_reconciler)
+        local_reconciler.reconciler = replace(local_reconciler.reconciler, ec2=Ec2(local.ec2))
         local_reconciler.run_once(1)
-        tag(ec2, self.allocation_id(local_reconciler), CLUSTER_TAG, "another")
-        full_scan = Ec2(local_reconciler.local.ec2).scan_tags()
-        monkeypatch.setattr(local_reconciler.reconciler.ec2, "scan_tags", lambda: full_scan)
+        tag(ec2, allocation_id, CLUSTER_TAG, other.id)
+        local_reconciler.run_once(1)
+        assert set(local_reconciler.cluster.snapshot.addresses) == {"eip"}
+        assert f"is tagged for the cluster {other.id}" in local_reconciler.problems
+        ec2.associate_address(
+            AllocationId=allocation_id, InstanceId=other.instance("n1"), AllowReassociation=True
+        )
         local_reconciler.run_once(1)
         assert local_reconciler.cluster.snapshot.addresses == {}
         assert "was removed: it is tagged for another cluster" in str(

@@ -179,6 +179,18 @@ class TaggedOverlayIp:
                 untagged[table["RouteTableId"]] = tuple(missing)
         return untagged
 
+    def find_retagged_routes(self, vpc_tables: Iterable[RouteTableTypeDef]) -> dict[str, str]:
+        """Return the value of `TaggedAddress.retagged_routes`."""
+        destination, targets = self.overlay.destination, {}
+        for table in vpc_tables:
+            tag = parse_route_tags(table).get(destination)
+            target = _get_route_target(table, destination)
+            if target and tag and tag.cluster != self.overlay.cluster_id:
+                targets[table["RouteTableId"]] = (
+                    "" if _is_blackhole(table, self.overlay) else target
+                )
+        return targets
+
     def check_reachability(
         self, vpc_tables: Collection[RouteTableTypeDef], conflicts: Collection[RouteConflict]
     ) -> tuple[str, bool]:

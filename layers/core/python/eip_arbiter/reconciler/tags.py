@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
 
-from eip_contract.address import AddressId
+from eip_contract.address import Address, AddressId
 from eip_contract.report import ReportRejected
 from eip_contract.state import ClusterState, Node
+from eip_contract.tags import TAG_CLUSTER
 
 from eip_arbiter.arbitration.discovery import Discovery
 from eip_arbiter.decision.context import DecisionContext
+from eip_arbiter.decision.liveness import shutdown_state
 from eip_arbiter.decision.policy import Policy
 from eip_arbiter.health.models import Ec2Findings, Ec2Reader
 from eip_arbiter.health.serving import DESCRIBE_LAG_MS
@@ -35,12 +37,15 @@ class RegionTags:
         addresses: The tagged addresses, or None if they could not be read.
         instances: The cluster ID and the EC2 data of each tagged instance, by instance ID, or None
             if they could not be read.
-        error: The error that prevented either read, if any.
+        error: The error that prevented a read, if any.
+        interfaces: The result of `Ec2Reader.describe_tagged_interfaces`, or None if that call
+            failed. The call is made only if an instance has several interfaces.
     """
 
     addresses: TagScan | None
     instances: Mapping[str, tuple[str, Node]] | None
     error: Ec2Error | None = None
+    interfaces: Mapping[str, str] | None = None
 
     @cached_property
     def owners(self) -> Mapping[AddressId, str]:
@@ -53,12 +58,27 @@ class RegionTags:
         }
 
     def find_retagged_addresses(self, state: ClusterState) -> frozenset[AddressId]:
-        """Return the IDs of this cluster's addresses that are now tagged for another cluster."""
+        """Return the IDs of this cluster's addresses that another cluster has taken over.
+
+        The tag alone might be a typo, so EC2 must also show the address on that cluster's nodes.
+        """
         return frozenset(
             address.id
-            for address in state.addresses.values()
-            if self.owners.get(address.id) not in (None, state.cluster_id)
+            for address, owner in self.list_other_owners(state)
+            if self._is_on_nodes_of(address.id, owner)
         )
+
+    def list_other_owners(self, state: ClusterState) -> list[tuple[Address, str]]:
+        """Return each of a cluster's addresses that is tagged for another cluster, with that ID."""
+        owners = ((each, self.owners.get(each.id)) for each in state.addresses.values())
+        return [(each, owner) for each, owner in owners if owner and owner != state.cluster_id]
+
+    def _is_on_nodes_of(self, address_id: AddressId, owner: str) -> bool:
+        actual = self.addresses and self.addresses.clusters[owner].associations[address_id]
+        nodes = (
+            node for cluster_id, node in (self.instances or {}).values() if cluster_id == owner
+        )
+        return bool(actual and actual.location.targets <= {node.interface_id for node in nodes})
 
 
 def read_tags(ec2: Ec2Reader, telemetry: Telemetry) -> RegionTags:
@@ -66,15 +86,18 @@ def read_tags(ec2: Ec2Reader, telemetry: Telemetry) -> RegionTags:
 
     An EC2 error is logged and returned in the result, so that the run can continue without tags.
     """
-    addresses = None
+    addresses = instances = None
     try:
         addresses = ec2.scan_tags()
         for kind, message in addresses.describe_errors.items():
             telemetry.error("Tag scan failed for an address kind", kind=kind, error=message)
-        return RegionTags(addresses, ec2.describe_tagged_nodes())
+        instances = ec2.describe_tagged_nodes()
+        has_several = any(node.has_multiple_interfaces for _, node in instances.values())
+        interfaces = ec2.describe_tagged_interfaces() if has_several else {}
+        return RegionTags(addresses, instances, interfaces=interfaces)
     except Ec2Error as error:
         telemetry.error("Tag scan failed", error=str(error))
-        return RegionTags(addresses, None, error)
+        return RegionTags(addresses, instances, error)
 
 
 def sync_with_tags(
@@ -96,7 +119,8 @@ def sync_with_tags(
         if tags.instances is not None:
             state = discovery.sync_nodes(state, tags.instances, tagged.addresses)
         addresses = discovery.mark_addresses_in_use(state, tagged.addresses)
-        return discovery.sync_addresses(state, addresses, tags.find_retagged_addresses(state))
+        retagged = tags.find_retagged_addresses(state)
+        state, errors = discovery.sync_addresses(state, addresses, retagged)
     except ReportRejected as error:
         return state, (str(error),)
     except Ec2Error as error:
@@ -104,6 +128,26 @@ def sync_with_tags(
             "Tag sync failed; will retry", cluster=state.cluster_id, error=str(error)
         )
         return state, None
+    for address, owner in tags.list_other_owners(state):
+        errors += (f"{address.ip} is tagged for the cluster {owner}",)
+    interface_ids = tuple(_list_interfaces_that_need_tags(state))
+    if tags.interfaces is None:
+        return state, None if interface_ids else errors
+    for interface_id in interface_ids:
+        if fault := tags.interfaces.get(interface_id, f"tag {TAG_CLUSTER} is missing"):
+            errors += (f"on {interface_id}, {fault}",)
+    return state, errors
+
+
+def _list_interfaces_that_need_tags(state: ClusterState) -> Iterator[str]:
+    """Yield the interfaces to which IAM allows a move only because of their own tags.
+
+    If an instance has several interfaces, the move of an Elastic IP cannot name the instance.
+    """
+    if any(not address.is_overlay_ip for address in state.addresses.values()):
+        for _, node in sorted(state.verified_nodes.items()):
+            if node.has_multiple_interfaces and shutdown_state(node) != "terminated":
+                yield node.interface_id
 
 
 def describe_wrong_location(context: DecisionContext, associations: Associations) -> str:
