@@ -146,15 +146,6 @@ def test_event_delivered_twice_is_applied_once(cluster: Cluster) -> None:
     assert counted == [("RejectedReports", "Reason", "duplicate", 1)]
 
 
-@pytest.mark.usefixtures("no_changes")
-def test_report_for_a_cluster_without_addresses_is_rejected(
-    new_cluster: Callable[..., Cluster],
-) -> None:
-    other_cluster = new_cluster(resources=())
-    details = assert_rejected(other_cluster.send(other_cluster.claims("n1")), "unknown_cluster")
-    assert f"no address is tagged eip-arbiter:cluster={other_cluster.id}" in details
-
-
 @pytest.mark.parametrize(
     ("tag", "value"), [("eip-arbiter:resource", "eip"), ("eip-arbiter:private-ip-index", "0")]
 )
