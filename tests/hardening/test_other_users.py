@@ -43,6 +43,7 @@ def run_dir() -> Iterator[Path]:
         ("status.json", "-r", True),
         ("status.json", "-w", False),
         ("lock", "-r", False),
+        ("recheck", "-w", False),
         ("scheduler", "-r", False),
     ],
 )

@@ -16,6 +16,7 @@ All knowledge is in one immutable `Snapshot`. Pure functions derive everything e
     changes: What to change in the cluster, and when that is safe.
     arrival: Whether a starting resource must wait for its floating IP.
     fallback: Whether to move a floating IP without the arbiter.
+    pending: Which results the commands should wait for.
     schedule: When each task is due.
 
 `tasks` connects these functions to the clients in `pacemaker`, `arbiter_client`, `aws` and

@@ -35,6 +35,7 @@ from eip_agent.snapshot import (
     record_event,
     record_failed_poll,
     record_poll,
+    record_recheck,
     track,
 )
 from eip_agent.storage import Storage
@@ -109,7 +110,20 @@ class Agent:
             schedules[Task.FUNCTION_URL] = partial(schedule.schedule_send, Task.FUNCTION_URL)
         if self.shared.snapshot.settings.has_fallback:
             schedules[Task.FALLBACK] = schedule.schedule_fallback
-        return schedules
+        return {task: partial(schedule.apply_recheck, task, get) for task, get in schedules.items()}
+
+    def request_recheck(self) -> None:
+        """Make a poll, a read of the arbiter's state, and each failing task due."""
+        tasks = self.list_schedules()
+
+        def request(snapshot: Snapshot) -> Snapshot:
+            due = {Task.CLUSTER, Task.DYNAMODB, *(task for task in tasks if snapshot.errors[task])}
+            if snapshot.settings.has_fallback and snapshot.fallback_check.error:
+                due.add(Task.FALLBACK)
+            rechecks = {**snapshot.rechecks, **dict.fromkeys(due, snapshot.now)}
+            return replace(snapshot, rechecks=rechecks, recheck_requested_at=snapshot.now)
+
+        self.shared.apply(request)
 
     def report(self) -> None:
         """Build the next report, which makes the transports due. This never blocks."""
@@ -143,6 +157,8 @@ class Agent:
         }.get(task, partial(self._send, task))
         before = self.shared.apply(lambda s: replace(s, started_at={**s.started_at, task: s.now}))
         self._run_step(task, step, before)
+        if task in before.rechecks:
+            self.shared.apply(lambda s: record_recheck(s, task))
 
     def watch_cluster(self) -> None:
         """Wait briefly for an event, and then check the links. Any change makes a poll due."""
