@@ -8,8 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from eip_contract.report import NodeView
-
 from eip_agent import fallback
 from eip_agent.report import has_changed
 from eip_agent.snapshot import NEVER, Snapshot, Task
@@ -44,15 +42,8 @@ def _list_first_results(snapshot: Snapshot) -> Iterator[str]:
 
 def _has_arbiter_current_results(snapshot: Snapshot) -> bool:
     """Return True if the arbiter has this agent's results. Its newest heartbeat may be missing."""
-    stored, outgoing = snapshot.get_report(snapshot.identity.instance_id), snapshot.outgoing
-    if not (stored and outgoing and snapshot.is_arbiter_state_current) or has_changed(snapshot):
-        return False
-    return _list_results(stored) == _list_results(outgoing.report)
-
-
-def _list_results(report: NodeView) -> list[object]:
-    predictions = {name: each.could_run for name, each in report.resources.items()}
-    return [predictions, report.quorum_checks, report.fence_checks, bool(report.fallback_error)]
+    is_stored = snapshot.confirmed is not None and snapshot.confirmed >= snapshot.last_change
+    return is_stored and snapshot.is_arbiter_state_current and not has_changed(snapshot)
 
 
 def _may_pass(snapshot: Snapshot) -> bool:

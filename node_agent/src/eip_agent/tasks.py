@@ -127,9 +127,14 @@ class Agent:
 
     def report(self) -> None:
         """Build the next report, which makes the transports due. This never blocks."""
-        is_news = has_changed(self.shared.snapshot)
-        snapshot = self.shared.apply(lambda s: replace(s, outgoing=build_outgoing(s)))
-        if is_news and snapshot.outgoing:
+
+        def build(snapshot: Snapshot) -> Snapshot:
+            outgoing = build_outgoing(snapshot)
+            last_change = outgoing.number if has_changed(snapshot) else snapshot.last_change
+            return replace(snapshot, outgoing=outgoing, last_change=last_change)
+
+        snapshot = self.shared.apply(build)
+        if snapshot.outgoing and snapshot.outgoing.number == snapshot.last_change:
             report = snapshot.outgoing.report
             log(
                 INFO,

@@ -29,6 +29,7 @@ def wait_for_status(node: FakeNode, text: str, exit_status: int) -> str:
 def start_with_fast_heartbeats(node: FakeNode) -> None:
     """Start the daemon, which writes its status after each report."""
     node.set_constant("report.STEADY_SECONDS", 0.5)
+    node.set_constant("pending.STARTUP_SECONDS", 1)
     node.start()
 
 
@@ -41,6 +42,13 @@ def test_healthy_node_shows_its_service_and_the_ip_as_text_and_json(node: FakeNo
     resource = document["resources"]["eip"]
     assert (document["instance_id"], document["node"]) == (ME, "n1")
     assert (resource["service_state"], resource["active_node"]) == ("running", "n1")
+
+
+def test_first_status_after_a_start_has_no_false_problem(node: FakeNode) -> None:
+    node.start()
+    result = node.run_command("status")
+    assert (result.returncode, "is assigned to n2" in result.stdout) == (0, True), result.stdout
+    assert "Still waiting" not in result.stdout
 
 
 @pytest.mark.slow

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import threading
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
@@ -92,10 +93,19 @@ def test_exit_status_and_output_follow_the_worst_finding(node: FakeNode, command
 
 def test_problem_of_running_daemon_is_a_failure(node: FakeNode, command: Doctor) -> None:
     node.region.processes_reports = False
+    node.set_constant("pending.STARTUP_SECONDS", 1)
     node.spawn()
     wait_until(
         lambda: "not confirmed a report" in command.run()[1] and command.run()[0] == 1, "it fails"
     )
+
+
+def test_first_run_after_a_start_waits_for_the_arbiter(node: FakeNode, command: Doctor) -> None:
+    node.region.processes_reports = False
+    node.spawn()
+    node.wait_for_log("Reporting a change")
+    threading.Timer(0.5, setattr, (node.region, "processes_reports", True)).start()
+    assert command.read_messages("failure") == {}
 
 
 def test_other_checks_run_without_daemon_and_send_no_report(

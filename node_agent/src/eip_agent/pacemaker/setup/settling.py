@@ -239,11 +239,11 @@ def wait_until_in_effect(settings: Settings) -> int:
 def _print_result(comparison: Comparison) -> None:
     if unprotected := ", ".join(comparison.list_unprotected()):
         print(
-            f"The arbiter knows the configuration, but {unprotected} would not fail over now. "
+            f"Done, but {unprotected} would not fail over now. "
             f"On your workstation, run: eip-arbiter status {comparison.state.cluster_id}"
         )
     else:
-        print("The arbiter knows the configuration.")
+        print("Done.")
 
 
 def _give_up(details: str) -> int:
