@@ -36,7 +36,7 @@ from eip_arbiter_cli.private_ips import (
     SEVERAL_ADDRESSES_HINT,
 )
 
-_RECOVER_IP_HINT = "See 'Recover a released Elastic IP' in docs/operations.md."
+RECOVER_IP_HINT = "See 'Recover a released Elastic IP' in docs/operations.md."
 """The remediation for an Elastic IP that the cluster has, but EC2 does not."""
 
 
@@ -89,7 +89,7 @@ class AddressPlanner:
             elif self.view.find_targets(address):
                 changes += self._plan_overlay_ip(address, None, ())
             elif not is_route_destination(address):
-                self.warnings.append(f"The Elastic IP {address} was released. {_RECOVER_IP_HINT}")
+                self.warnings.append(f"The Elastic IP {address} was released. {RECOVER_IP_HINT}")
         self._check_unique_resources()
         return changes
 

@@ -129,11 +129,8 @@ def read_addresses(account: Account, view: Ec2View, requested: Collection[str]) 
     if registered and (others := found.resources.keys() - {*registered, *requested}):
         problem = f"{min(others)} is tagged for {account.cluster}, but is not registered"
         advice = "Add it with --address, or remove its tag."
-        if TAG_REPLACES in get_tags(view.elastic_ips.get(min(others), {})):
-            advice = (
-                "After `join --replace`, wait a minute. If that command was interrupted, run "
-                "it again. Otherwise, remove the tag."
-            )
+        if any(TAG_REPLACES in get_tags(view.elastic_ips.get(ip, {})) for ip in found.resources):
+            advice = "If `join --replace` was interrupted, run it again. Otherwise, remove the tag."
         raise PreconditionError(f"{problem}. {advice}")
     for key, address in registered.items():
         found.resources[key] = address["resource"]

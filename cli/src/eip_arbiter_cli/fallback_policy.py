@@ -81,6 +81,24 @@ def restrict_policy(policy: Mapping[str, Any], instance_ids: Collection[str]) ->
     return {**policy, "Statement": statements}
 
 
+def restrict_addresses(policy: Mapping[str, Any], needed_ids: Collection[str]) -> dict[str, Any]:
+    """Return a copy of a fallback policy for only these Elastic IPs and route tables."""
+    has_elastic_ip = any(each.startswith("eipalloc-") for each in needed_ids)
+    statements = []
+    for statement in policy["Statement"]:
+        arns = statement["Resource"]
+        if statement["Action"] in ("ec2:AssociateAddress", "ec2:ReplaceRoute"):
+            arns = [
+                arn
+                for arn in ([arns] if isinstance(arns, str) else arns)
+                if arn.rpartition("/")[2] in needed_ids
+                or (has_elastic_ip and (":instance/" in arn or ":network-interface/" in arn))
+            ]
+        if arns:
+            statements.append({**statement, "Resource": arns})
+    return {**policy, "Statement": statements}
+
+
 def _allow(
     callers: list[str], action: str | list[str], resource: str | list[str]
 ) -> dict[str, Any]:

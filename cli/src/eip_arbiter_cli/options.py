@@ -31,9 +31,7 @@ _AWS_VARIABLES = {
     "region": ("AWS_REGION", "AWS_DEFAULT_REGION"),
 }
 """For each setting, the AWS environment variables that override the configuration file."""
-NO_CLUSTERS_MESSAGE = (
-    "No clusters found. A cluster appears within a minute after eip-agent on a node first reports"
-)
+NO_CLUSTERS_MESSAGE = "No clusters found. A cluster appears when eip-agent on a node first reports"
 """The message for a stack that knows no clusters yet."""
 
 
@@ -184,4 +182,5 @@ resource_option = click.option(
     "--resource", help="Pacemaker resource. Required only if the cluster has several."
 )
 yes_option = click.option("-y", "--yes", is_flag=True, help="Do not prompt for confirmation.")
+dry_run_option = click.option("--dry-run", is_flag=True, help="Show the plan, and change nothing.")
 reason_option = click.option("-m", "--reason", help="Reason to record in the history.")

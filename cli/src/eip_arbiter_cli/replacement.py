@@ -30,10 +30,10 @@ def plan_replacement(
     addresses: ClusterAddresses,
     old: str,
     requested: dict[str, str | None],
-) -> bool:
+) -> None:
     """Give the requested Elastic IP the resource and the private IP index of `old`.
 
-    This changes `addresses` and `requested`. Return False if nothing remains to be replaced.
+    This changes `addresses` and `requested`.
 
     Raises:
         CommandError: The arguments are inconsistent, or the arbiter would not replace the IP.
@@ -44,7 +44,9 @@ def plan_replacement(
         raise CommandError(f"{message}. {_CHANGE_IP_HINT}", ExitCode.USAGE)
     is_tagged = get_tags(view.elastic_ips[new]).get(TAG_REPLACES) == old
     if is_tagged and new in registered and old not in registered:
-        return False  # An earlier run of this command has replaced the IP.
+        # An earlier run of this command has replaced the IP, but might not have removed its tags.
+        addresses.remove(old)
+        return
     _check_replaceable(account, old, new)
     _check_locations(account, view, registered[old], new)
     addresses.remove(old)
@@ -52,7 +54,6 @@ def plan_replacement(
     addresses.remove(new)
     addresses.private_ip_indexes[new] = registered[old]["private_ip_index"] or 0
     requested[new] = registered[old]["resource"]
-    return True
 
 
 def _check_replaceable(account: Account, old: str, new: str) -> None:
@@ -61,11 +62,6 @@ def _check_replaceable(account: Account, old: str, new: str) -> None:
     if new in registered or old not in registered or is_route_destination(old):
         problem = f"{old} must be an Elastic IP of the cluster, and {new} must not be one yet"
         raise PreconditionError(f"{problem}. Run: {account.build_command('status')}")
-    if not account.status.get("can_replace_ip"):
-        raise PreconditionError(
-            "--replace requires a stack of version 0.9.0 or later. Upgrade the stack first. "
-            "Run: sam build && sam deploy"
-        )
     if any(problem["kind"] == "trial" for problem in account.status["problems"]):
         problem = f"In a trial, another resource agent moves {old}, so it cannot be replaced"
         raise PreconditionError(f"{problem}. {_CHANGE_IP_HINT}")

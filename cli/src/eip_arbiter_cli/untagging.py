@@ -52,8 +52,8 @@ def plan_untag(account: Account, ids: list[str], keys: Collection[str], label: s
     account.plan_call(description, "ec2", "delete_tags", Resources=ids, Tags=tags)
 
 
-def plan_untag_route_tables(account: Account) -> list[str]:
-    """Plan to delete the route table tags for the cluster's overlay IPs, and return any warning."""
+def plan_untag_route_tables(account: Account, only: str = "") -> list[str]:
+    """Plan to delete the tags of all overlay IPs, or of `only` one, and return any warning."""
     pattern = f"{TAG_ROUTE_PREFIX}*"
     # The stack has a `RouteTablesRole` if another account owns the route tables. This command
     # cannot change the tags in that account.
@@ -63,7 +63,7 @@ def plan_untag_route_tables(account: Account) -> list[str]:
         overlay_ips = read_route_declarations(table)
         keys = []
         for destination, (cluster, settings) in overlay_ips.items():
-            if cluster == account.cluster:
+            if cluster == account.cluster and only in ("", destination):
                 account.check_stack(sanitize_tag(destination), settings.get("stack"))
                 keys.append(TAG_ROUTE_PREFIX + destination)
         if keys:

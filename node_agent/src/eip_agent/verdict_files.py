@@ -6,6 +6,7 @@ A file has the verdict and the daemon's process ID, so that no start waits for a
 from __future__ import annotations
 
 import contextlib
+import glob
 import os
 from collections.abc import Mapping
 
@@ -19,6 +20,10 @@ def get_path(run_dir: str, name: str) -> str:
 
 def write(run_dir: str, verdicts: Mapping[str, Verdict]) -> None:
     """Write each verdict to its file. If that fails, the waiting start ends at its time limit."""
+    current = {get_path(run_dir, name) for name in verdicts}
+    for path in set(glob.glob(get_path(glob.escape(run_dir), "*"))) - current:
+        with contextlib.suppress(OSError):  # No start must wait for an IP that was removed.
+            os.remove(path)
     for name, verdict in verdicts.items():
         path = get_path(run_dir, name)
         with contextlib.suppress(OSError):

@@ -5,7 +5,7 @@ the cluster state has it.
 
 The first grant locks an IP's allocation, resource name and private IP index. A later edit of
 those tags is reported and not applied, so a typo cannot move the IP or disable its failover. The
-allocation changes only if the tags of both IPs agree on that. See `_is_replacement`.
+allocation changes only if the tags of both IPs agree on that. See `_list_replacement_errors`.
 """
 
 from __future__ import annotations
@@ -210,15 +210,23 @@ def _update_address(plan: SyncPlan, stored: Address, tag: TaggedAddress) -> None
     plan.tag_errors += _list_mismatches(stored, tag)
 
 
-def _is_replacement(old: Address, tag: TaggedAddress, tagged_ids: Collection[AddressId]) -> bool:
-    """Return True if a newly tagged Elastic IP may take the place of the stored IP `old`.
+def _list_replacement_errors(
+    old: Address, tag: TaggedAddress, tagged_ids: Collection[AddressId]
+) -> tuple[str, ...]:
+    """Return why a newly tagged Elastic IP may not take the place of the stored IP `old`.
 
     The old IP must be untagged or released, and the new IP must name it, so that a single mistaken
     tag cannot cut off the clients. A recovered IP has the old IP's address, which also names it.
     """
-    is_named = old.ip in (tag.ip, tag.replaces)
-    is_usable = not tag.observed.is_foreign and not _list_mismatches(old, tag)
-    return old.id not in tagged_ids and is_named and is_usable
+    if old.id in tagged_ids or old.ip not in (tag.ip, tag.replaces):
+        mismatch = f"{tag.resource} is registered with {old.ip} but tagged on {tag.ip}"
+        remedy = "restore the tag, or see 'Change the Elastic IP' in docs/operations.md"
+        return (f"resource {mismatch}: {remedy}",)
+    if (index := _get_private_ip_index(old)) != _get_private_ip_index(tag):
+        return (f"{tag.ip} needs the tag {TAG_PRIVATE_IP_INDEX}={index}: run 'join' to set it",)
+    if tag.observed.is_foreign:
+        return (f"{tag.ip} is in use outside of the cluster: disassociate it",)
+    return ()
 
 
 def _replace_address(plan: SyncPlan, old: Address, tag: TaggedAddress) -> None:
@@ -239,12 +247,10 @@ def _add_address(
     """Add a newly tagged floating IP, unless its resource name or private IP index is in use."""
     same_name = plan.addresses.get(tag.resource)
     if same_name and (same_name.was_granted or same_name.id in tagged_ids):
-        if _is_replacement(same_name, tag, tagged_ids):
+        if errors := _list_replacement_errors(same_name, tag, tagged_ids):
+            plan.tag_errors += errors
+        else:
             _replace_address(plan, same_name, tag)
-            return
-        mismatch = f"{tag.resource} is registered with {same_name.ip} but tagged on {tag.ip}"
-        remedy = "restore the tag, or see 'Change the Elastic IP' in docs/operations.md"
-        plan.tag_errors += (f"resource {mismatch}: {remedy}",)
         return
     # Two IPs cannot share a private IP index. A stored IP occupies its index as long as the IP is
     # tagged or a node still reports the IP's resource.

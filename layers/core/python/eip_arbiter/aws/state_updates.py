@@ -61,6 +61,7 @@ def _encode_cluster(state: ClusterState) -> dict[str, Any]:
         "table_id": state.table_id,
         "membership": to_map(state.membership),
         "tombstones": {instance_id: to_map(each) for instance_id, each in state.tombstones.items()},
+        **({"removed_resources": dict(state.removed_resources)} if state.removed_resources else {}),
     }
 
 

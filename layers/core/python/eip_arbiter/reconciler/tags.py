@@ -11,7 +11,7 @@ from eip_contract.report import ReportRejected
 from eip_contract.state import ClusterState, Node
 from eip_contract.tags import TAG_CLUSTER
 
-from eip_arbiter.arbitration.discovery import Discovery
+from eip_arbiter.arbitration.discovery import Discovery, identify
 from eip_arbiter.decision.context import DecisionContext
 from eip_arbiter.decision.liveness import shutdown_state
 from eip_arbiter.decision.policy import Policy
@@ -20,6 +20,7 @@ from eip_arbiter.health.serving import DESCRIBE_LAG_MS
 from eip_arbiter.ports import (
     Association,
     Ec2Error,
+    Inventory,
     TaggedAddresses,
     TagScan,
     Telemetry,
@@ -98,6 +99,22 @@ def read_tags(ec2: Ec2Reader, telemetry: Telemetry) -> RegionTags:
     except Ec2Error as error:
         telemetry.error("Tag scan failed", error=str(error))
         return RegionTags(addresses, instances, error)
+
+
+def is_outdated(scan: TagScan, state: ClusterState, inventory: Inventory) -> bool:
+    """Return True if a scan differs from a cluster's IPs, and the tags have changed since the scan.
+
+    A run reads the tags before the states. Its scan could therefore undo a command that has changed
+    the IPs in between, or report that change as a fault.
+    """
+    scanned = set(map(identify, scan.for_cluster(state).addresses))
+    if scan.describe_errors or scanned == set(map(identify, state.addresses.values())):
+        return False
+    try:
+        current = inventory.describe_addresses(state.cluster_id)
+    except Ec2Error:
+        return True
+    return set(map(identify, current)) != scanned
 
 
 def sync_with_tags(
