@@ -1,0 +1,51 @@
+"""An agent stops following the resource of a removed IP, without new settings."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+from eip_agent import removed_resources, verdict_files
+from eip_agent.arrival import Verdict
+from eip_agent.config import Settings
+
+from tests.unit.agent.harness import Node
+
+
+def start_with_two_resources() -> Node:
+    node = Node(resources=("eip", "eip2"), fallback="on").run(10)
+    assert "follows eip2" in node.report.fallback_error
+    return node
+
+
+def test_removed_resource_is_ignored_until_it_has_an_ip_again() -> None:
+    node = start_with_two_resources()
+    node.set_arbiter_state(removed_resources={"eip2": "203.0.113.20"})
+    report = node.run(10).report
+    assert (list(report.resources), report.fallback_error) == (["eip"], "")
+    node.set_arbiter_state(removed_resources={})
+    assert list(node.run(10).report.resources) == ["eip", "eip2"]
+
+
+def test_last_configured_resource_is_never_ignored() -> None:
+    node = Node().run(10)
+    node.set_arbiter_state(removed_resources={"eip": "203.0.113.20"})
+    assert list(node.run(10).report.resources) == ["eip"]
+
+
+def test_saved_names_apply_only_to_the_same_cluster_and_stack(tmp_path: Path) -> None:
+    settings = Settings("web", table="state", resources=("eip", "eip2"), state_dir=str(tmp_path))
+    removed_resources.save(settings, ())
+    assert list(tmp_path.iterdir()) == []
+    removed_resources.save(settings, ("eip2",))
+    assert removed_resources.exclude(settings).resources == ("eip",)
+    for other in (replace(settings, cluster_id="db"), replace(settings, table="other")):
+        assert removed_resources.exclude(other) == other
+    removed_resources.save(settings, ())
+    assert removed_resources.exclude(settings) == settings
+
+
+def test_no_start_waits_for_a_removed_ip(tmp_path: Path) -> None:
+    verdict_files.write(str(tmp_path), dict.fromkeys(("eip", "eip2"), Verdict.WAIT))
+    verdict_files.write(str(tmp_path), {"eip": Verdict.WAIT})
+    assert [path.name for path in tmp_path.iterdir()] == ["wait-eip"]
