@@ -179,7 +179,7 @@ global_options_and_context = combine(
 """Adds the global options to a command, and passes the `Context` as the first argument."""
 cluster_argument = click.argument("cluster", required=False, shell_complete=complete_cluster)
 resource_option = click.option(
-    "--resource", help="Pacemaker resource. Required only if the cluster has several."
+    "--resource", help="Pacemaker resource. Required only if the cluster has several services."
 )
 yes_option = click.option("-y", "--yes", is_flag=True, help="Do not prompt for confirmation.")
 dry_run_option = click.option("--dry-run", is_flag=True, help="Show the plan, and change nothing.")
