@@ -113,6 +113,12 @@ CHECKS = (
         needs="join",
     ),
     Check(
+        "fallback_leaving",
+        "The fallback's policy does not apply to the checks of `setup --leave`",
+        permissions.check_fallback_leaving,
+        needs="join",
+    ),
+    Check(
         "fallback_own_ip",
         "A node may move its cluster's Elastic IP to itself, and does so while the arbiter is down",
         _run_in_order(permissions.check_fallback_own_ip, failovers.measure_fallback),

@@ -106,6 +106,7 @@ FAULTS: dict[str, Fault] = {
     "fallback_other_ip": partial(fail_calls, code="Blocked", operation="AssociateAddress"),
     "fallback_other_node": partial(fail_calls, code="Blocked", operation="AssociateAddress"),
     "fallback_route": partial(fail_calls, code="UnauthorizedOperation", operation="ReplaceRoute"),
+    "fallback_leaving": partial(fail_calls, code="Blocked", operation="AssociateAddress"),
     "fallback_own_ip": hide_standby_node_from_client,
     "power_loss": hide_standby_node_from_client,
     "metrics": lose_metrics,
