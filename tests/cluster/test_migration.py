@@ -34,7 +34,7 @@ def leave(cluster: Cluster) -> None:
     cluster.has_arbiter = False
     for node in (cluster.active, cluster.standby):
         cluster.run("eip-agent setup --leave --yes", node)
-    cluster.wait(lambda: not cluster.run_cli("leave", CLUSTER_ID, "--yes").returncode, "it leaves")
+    assert cluster.run_cli("leave", CLUSTER_ID, "--yes").returncode == 0
     cluster.wait_until_ready()
 
 

@@ -99,6 +99,16 @@ def restrict_addresses(policy: Mapping[str, Any], needed_ids: Collection[str]) -
     return {**policy, "Statement": statements}
 
 
+def is_hidden_from_leaving(policy: Mapping[str, Any]) -> bool:
+    """Return True if no statement of a policy applies to the checks of `setup --leave`."""
+    conditions = (
+        each.get("Condition", {}).get("StringNotLike", {}) for each in policy["Statement"]
+    )
+    # Other tools may write a single value as a list.
+    as_list = {key: [value] for key, value in _NOT_FOR_LEAVING.items()}
+    return all(each in (_NOT_FOR_LEAVING, as_list) for each in conditions)
+
+
 def _allow(
     callers: list[str], action: str | list[str], resource: str | list[str]
 ) -> dict[str, Any]:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import click
+from eip_contract.ec2 import Ec2Object
 from eip_contract.tags import (
     TAG_CLUSTER,
     TAG_STACK,
@@ -35,8 +36,8 @@ from eip_arbiter_cli.untagging import (
 def leave(context: Context, /, cluster: str, node: Sequence[str], yes: bool, **fields: Any) -> None:
     """Remove a cluster from the arbiter.
 
-    First run `eip-agent setup --leave` on each node, and wait 30 seconds for the last reports to
-    expire. This command does not move any address, and it is safe to run again.
+    First run `eip-agent setup --leave` on each node. This command does not move any address, and it
+    is safe to run again.
 
     \b
     Example:
@@ -65,8 +66,7 @@ def leave(context: Context, /, cluster: str, node: Sequence[str], yes: bool, **f
             account.check_stack(ip, tags.get(TAG_STACK))
             plan_untag(account, [address["AllocationId"]], tags, ip)
     notes = plan_untag_route_tables(account)
-    keeps_routes = is_known and not allow_no_failover
-    notes += fallback_plan.plan_node_removal(account, nodes, [], keeps_routes=keeps_routes)
+    notes += _plan_fallback_policies(account, nodes, preview)
     notes += plan_release_nodes(account, nodes, {})
     changes, message = [], f"Nothing to remove for {cluster}."
     if is_known:
@@ -78,3 +78,17 @@ def leave(context: Context, /, cluster: str, node: Sequence[str], yes: bool, **f
         message = f"{cluster} has left the arbiter. Its addresses and routes are unchanged."
     message += " After the last cluster has left, you can delete the stack with `sam delete`."
     context.print_result({"outcome": "ok", "changes": changes, "message": message})
+
+
+def _plan_fallback_policies(
+    account: Account, nodes: Sequence[Ec2Object], preview: Mapping[str, Any]
+) -> list[str]:
+    """Plan to delete the fallback's policies, and return a warning for each one that must stay."""
+    codes = [warning["code"] for warning in preview.get("warnings", ())]
+    is_without_agent = codes.count("left_without_failover") == len(account.status["addresses"])
+    if not preview["known"] or is_without_agent:
+        fallback_plan.plan_node_removal(account, nodes, [])
+        return []
+    running = {node["InstanceId"] for node in nodes if node["State"]["Name"] != "stopped"}
+    unchecked = running.intersection(preview.get("not_left", running))
+    return fallback_plan.plan_leaving(account, nodes, unchecked)

@@ -20,9 +20,6 @@ from tools.lab.deployment import CLUSTER_ID
 from tools.lab.emulator import seeding
 from tools.lab.emulator.world import Address
 
-REPORT_EXPIRY_SECONDS = 30
-"""The wait in step 3 of "Remove a cluster"."""
-
 
 class Procedure:
     """A section of a page, whose commands run with a cluster's own values.
@@ -43,10 +40,13 @@ class Procedure:
         (self._text,) = (each for each in sections if each.startswith(f"{heading}\n"))
 
     def find(self, start: str) -> str:
-        """Return the first code block or code span that begins with a text, with the values."""
+        """Return the first code block or code span that begins with a text, with the values.
+
+        To match a whole line, end the text with a newline.
+        """
         matches = re.findall(r"(?s)```\w*\n(.*?)```|`([^`]+)`", self._text)
         snippets = (block.strip() or " ".join(span.split()) for block, span in matches)
-        text = next((each for each in snippets if each.startswith(start)), "")
+        text = next((each for each in snippets if f"{each}\n".startswith(start)), "")
         assert text, f"The section has no command that begins with {start!r}"
         if not self.values:
             return text
@@ -98,9 +98,8 @@ def leave(cluster: Cluster, options: str = "") -> str:
     with cluster.expect_no_gap():
         cluster.has_arbiter = False
         outputs = [
-            page.run_on_node(each, "sudo eip-agent setup --leave", options) for each in nodes
+            page.run_on_node(each, "sudo eip-agent setup --leave\n", options) for each in nodes
         ]
-        cluster.observe(REPORT_EXPIRY_SECONDS)
         page.run("eip-arbiter leave")
         cluster.wait_until_ready()
     return outputs[0]

@@ -113,6 +113,7 @@ class ServiceClient:
         clock: AwsClock,
         *,
         read_seconds: float = READ_TIMEOUT_SECONDS,
+        user_agent: str = "",
     ) -> None:
         """Create a client. It connects on the first call.
 
@@ -123,12 +124,15 @@ class ServiceClient:
             credentials: The source of credentials, which is consulted for each call.
             clock: The clock for signatures. Each response synchronizes it.
             read_seconds: The timeout for a complete response.
+            user_agent: The header User-Agent, or "" for none.
         """
         self._service, self._json_version, self._region = service, json_version, settings.region
         self._credentials, self._clock = credentials, clock
         self._endpoints = EndpointSelector(service, settings)
         self._connections: dict[Endpoint, HttpConnection] = {}
         self._read_seconds = read_seconds
+        # A proxy can change this header, so it is not signed.
+        self._unsigned = {"user-agent": user_agent} if user_agent else {}
         if service == "lambda":
             # This client calls a function URL, which responds only after the function has run.
             self._read_seconds += FUNCTION_TIMEOUT_SECONDS
@@ -242,7 +246,7 @@ class ServiceClient:
         scope, now = (self._region, self._service), self._clock.now_ms() / 1000
         signed = sign_request(credentials, scope, {**headers, "host": connection.host}, body, now)
         try:
-            response = connection.request("POST", "/", body, signed)
+            response = connection.request("POST", "/", body, {**signed, **self._unsigned})
         except AwsError:
             self._endpoints.record_failure(endpoint)
             raise

@@ -81,9 +81,9 @@ def identify_agent(definition: ET.Element) -> str:
     return qualified if qualified in STOCK_AGENTS else definition.get("type", "")
 
 
-def is_marked(resource: ET.Element) -> bool:
-    """Return True if an operator has stated that a resource's agent moves a floating IP."""
-    pairs = resource.iterfind(f"meta_attributes/nvpair[@name='{MOVES_IP_ATTRIBUTE}']")
+def is_marked(resource: ET.Element, attribute: str = MOVES_IP_ATTRIBUTE) -> bool:
+    """Return True if an operator has set a mark, by default that the agent moves a floating IP."""
+    pairs = resource.iterfind(f"meta_attributes/nvpair[@name='{attribute}']")
     return any(pair.get("value", "").lower() in TRUE_VALUES for pair in pairs)
 
 

@@ -18,6 +18,8 @@ ID_PREFIX = "eip-agent-"
 """The prefix of the IDs that setup creates. It distinguishes setup's values from an operator's."""
 MAINTENANCE_MODE = "maintenance-mode"
 COMMAND_TIMEOUT_SECONDS = 180.0
+RC_RUNNING, RC_STOPPED = 0, 7
+"""The results of a resource agent's monitor that are no failures."""
 
 Command = tuple[str, ...]
 
@@ -39,15 +41,21 @@ class Marker(NamedTuple):
 
 
 class Probe(NamedTuple):
-    """A test of whether a resource's new agent finds the resource running on this node.
+    """A test of whether a resource's new agent works on this node.
 
     Attributes:
         primitive: The resource's new definition.
-        patch: The command that puts that definition into a copy of the CIB.
+        patch: The command that puts that definition into a copy of the CIB, unless it is there.
+        is_running: The resource runs on this node.
+        is_running_elsewhere: The resource runs on another node.
+        allocation_id: The ID of the resource's Elastic IP, if the running agent knows it.
     """
 
     primitive: ET.Element
     patch: Command
+    is_running: bool = True
+    is_running_elsewhere: bool = False
+    allocation_id: str = ""
 
 
 @dataclass
@@ -64,6 +72,8 @@ class Plan:
         probes: The tests that must pass before anything is changed, by resource.
         other_nodes: The nodes that run resources whose agents must still be swapped.
         followed: The followed resource of each mover, and of each earlier replacement.
+        first_node: The node on which `setup --leave` must run before this plan can, or "".
+        needs_undo: An unfinished swap must be taken back before the commands run.
     """
 
     changes: list[str] = field(default_factory=list)
@@ -75,6 +85,8 @@ class Plan:
     probes: dict[str, Probe] = field(default_factory=dict)
     other_nodes: list[str] = field(default_factory=list)
     followed: dict[str, str] = field(default_factory=dict)
+    first_node: str = ""
+    needs_undo: bool = False
 
     def add(self, change: str, *commands: Command) -> None:
         """Add a change that needs no maintenance mode."""

@@ -1,38 +1,24 @@
-"""Determines what `setup --leave` still has to do. This module runs no commands."""
+"""Determines what `setup --leave` still has to do. This module changes nothing.
+
+The agent stops only after the swap is complete, so the cluster can fail over if the swap is undone.
+"""
 
 from __future__ import annotations
 
 import xml.etree.ElementTree as ET
 from collections.abc import Collection, Mapping
-from functools import partial
+from typing import Any
 
 from eip_agent.cluster import Cluster
 from eip_agent.pacemaker.constraints import MOVE_PREFIX, PREFERENCE_PREFIX
-from eip_agent.pacemaker.movers import STOCK_AGENTS, identify_agent
 from eip_agent.pacemaker.services import ClusterView
-from eip_agent.pacemaker.setup import (
-    SetupError,
-    edits,
-    merges,
-)
-from eip_agent.pacemaker.setup.definitions import (
-    SAVED_DEFINITION_SECTION,
-    build_original,
-    find_primitives,
-    is_replacement,
-)
-from eip_agent.pacemaker.setup.edits import Plan
+from eip_agent.pacemaker.setup import NoFailoverError, OtherNodeError, edits, merges, restoring
+from eip_agent.pacemaker.setup.definitions import ORIGINAL_PATH, find_primitives, is_replacement
+from eip_agent.pacemaker.setup.edits import Patch, Plan, Probe
 from eip_agent.pacemaker.setup.plan import ALERT_ID
 from eip_agent.pacemaker.setup.swaps import plan_swap
 
 _ALERT_PATH = f"configuration/alerts/alert[@id='{ALERT_ID}']"
-_PARAMETER_PATH = "instance_attributes/nvpair[@name='{}']"
-_SETTING_BY_PARAMETER = {
-    "elastic_ip": "elastic_ip",
-    "allocation_id": "allocation_id",
-    "routing_table": "route_tables",
-}
-"""The parameters of the stock agents that can become outdated, and their keys in `ec2_settings`."""
 _NO_FAILOVER_ERROR = (
     "There is no resource agent to restore for {names}, so the floating IP would stay on its "
     "current node even after a failover. Nothing was changed.\n"
@@ -47,37 +33,46 @@ _NO_FAILOVER_ERROR = (
 def plan_leave(
     view: ClusterView,
     cluster: Cluster,
-    ips: Mapping[str, str],
+    resources: Mapping[str, Any],
     *,
-    ec2_settings: Mapping[str, Mapping[str, str]],
     is_agent_enabled: bool,
     allow_no_failover: bool = False,
+    no_restore: bool = False,
 ) -> Plan:
     """Return the plan for `setup --leave`. It needs no agent or arbiter.
 
-    `ips` has the floating IP of each followed resource, as far as a running agent knows it.
-    `ec2_settings` has the field of that name from the agent's status, likewise.
+    `resources` has the status of each followed resource, as far as a running agent knows it.
 
     Raises:
-        SetupError: The plan cannot run here. Without `allow_no_failover`, a plan is also refused if
-            no resource agent would move a floating IP after its changes.
+        SetupError: The plan cannot run. Without `allow_no_failover` or `no_restore`, a plan is also
+            refused if no resource agent would move a floating IP after its changes.
     """
     cib, plan = view.configuration.cib, Plan()
+    movers = {
+        mover: name
+        for name in cluster.services
+        for mover in _list_movers(cluster, name, restoring.get_ip(resources.get(name, {})), view)
+    }
+    if no_restore:
+        undone = _plan_undo(plan, cib, cluster)
+        plan.followed = {name: movers[name] for name in movers if name not in undone}
+        # A mover that runs here could still stop the service when the fallback's policy goes.
+        running = [name for name in plan.followed if view.is_active(name, cluster.node_name)]
+        plan.probes = {name: Probe(find_primitives(cib)[name], ()) for name in running}
+    else:
+        _plan_restore(plan, view, cluster, resources, movers)
     if is_agent_enabled:
-        # This comes first, because a running agent would write its preference again.
-        plan.changes.append("Stop and disable eip-agent on this node.")
-        plan.commands.append(("systemctl", "disable", "--now", "eip-agent"))
-    replaced = [name for name, each in find_primitives(cib).items() if is_replacement(each)]
-    plan_swap(plan, view, cluster, replaced, partial(_restore, plan, ec2_settings))
+        # This precedes the removal, because a running agent would write its preference again.
+        change = "Stop and disable eip-agent on this node."
+        plan.add(change, ("systemctl", "disable", "--now", "eip-agent"))
     if not plan.other_nodes:
         _plan_removal(plan, cib)
-    movers = {**dict.fromkeys(replaced, ()), **view.movers}
-    stranded = [name for name in cluster.services if not _has_mover(cluster, name, ips, movers)]
-    if stranded and plan.changes and not allow_no_failover:
-        raise SetupError(_NO_FAILOVER_ERROR.format(names=", ".join(stranded)))
+    stranded = [name for name in cluster.services if name not in plan.followed.values()]
+    if stranded and plan.changes and not (allow_no_failover or no_restore):
+        raise NoFailoverError(_NO_FAILOVER_ERROR.format(names=", ".join(stranded)))
     plan.warnings += [
-        f"There is no resource agent to restore for {name}. Afterward, nothing "
-        "moves its floating IP, which stays on its current node even after a failover."
+        f"No resource agent is restored for {name}. Afterward, nothing moves its floating IP, "
+        "which stays on its current node even after a failover."
         for name in stranded
     ]
     return plan
@@ -85,55 +80,78 @@ def plan_leave(
 
 def list_resources_with_mover(view: ClusterView, cluster: Cluster) -> list[str]:
     """Return the followed resources whose floating IP a resource agent seems to move."""
-    return [name for name in cluster.services if _has_mover(cluster, name, {}, view.movers)]
+    return [name for name in cluster.services if _list_movers(cluster, name, "", view)]
 
 
-def _restore(
-    plan: Plan, ec2_settings: Mapping[str, Mapping[str, str]], replacement: ET.Element
-) -> ET.Element:
-    """Return the saved definition with the IP's current settings, or warn that it may be outdated.
-
-    The Elastic IP, its private IP and the route tables can all have changed since setup.
-    """
-    original, name = build_original(replacement), replacement.attrib["id"]
-    settings = ec2_settings.get(name, {}) if identify_agent(original) in STOCK_AGENTS else {}
-    # A rule can give each node other parameters, and a shared set can belong to another resource.
-    sections = original.findall("instance_attributes")
-    is_plain = all(each.find("rule") is None and "id-ref" not in each.attrib for each in sections)
-    if not (settings and is_plain):
-        plan.notes.append(
-            f"Note: Setup cannot check that all saved parameters of {name} are current. If the IP, "
-            f"its route tables or the nodes have changed, see {SAVED_DEFINITION_SECTION}."
-        )
-    for parameter, key in _SETTING_BY_PARAMETER.items():
-        pairs, value = original.findall(_PARAMETER_PATH.format(parameter)), settings.get(key)
-        if len(pairs) != 1 or value is None:
-            continue
-        if set(pairs[0].get("value", "").split(",")) != set(value.split(",")):
-            plan.changes.append(f"Update {parameter} of {name} to {value}.")
-            pairs[0].set("value", value)
-    has_private_ip = original.findall(_PARAMETER_PATH.format("private_ip_address"))
-    if "secondary_private_ip" in settings and not has_private_ip:
-        plan.warnings.append(
-            f"The Elastic IP uses the secondary private IP {settings['secondary_private_ip']}, but "
-            f"{name} would move it to a primary private IP, and displace any Elastic IP there. "
-            f"Before you continue, see {SAVED_DEFINITION_SECTION}."
-        )
-    return original
-
-
-def _has_mover(
-    cluster: Cluster, name: str, ips: Mapping[str, str], movers: Mapping[str, Collection[str]]
-) -> bool:
-    """Return True if a followed resource's service has a mover that might be for its floating IP.
-
-    `movers` has the IPs that each mover names, as far as they are known.
-    """
+def _list_movers(cluster: Cluster, name: str, ip: str, view: ClusterView) -> list[str]:
+    """Return the movers in a followed resource's service that might be for its floating IP."""
+    if name in view.movers:
+        return [name]
     # A mover that is another followed resource moves only the IP of that resource.
-    candidates = set(cluster.services[name].all_parts).intersection(movers) - set(cluster.services)
-    return name in movers or any(
-        name not in ips or not movers[each] or ips[name] in movers[each] for each in candidates
+    parts = set(cluster.services[name].all_parts).intersection(view.movers) - set(cluster.services)
+    return sorted(
+        each for each in parts if not ip or not view.movers[each] or ip in view.movers[each]
     )
+
+
+def _plan_undo(plan: Plan, cib: ET.Element, cluster: Cluster) -> Collection[str]:
+    """Plan to take back an unfinished swap, and return its resources."""
+    if deletions := edits.list_marker_deletions(cib):
+        plan.add("Delete the record of an interrupted setup.", *deletions)
+    if not (marker := edits.find_marker(cib)):
+        return ()
+    if marker.node != cluster.node_name and marker.node in cluster.members:
+        plan.first_node = marker.node
+    plan.needs_undo = True
+    names = ", ".join(marker.resources)
+    plan.changes.append(f"Undo the interrupted change of {names}, and end its maintenance mode.")
+    return marker.resources
+
+
+def _plan_restore(
+    plan: Plan,
+    view: ClusterView,
+    cluster: Cluster,
+    resources: Mapping[str, Any],
+    movers: Mapping[str, str],
+) -> None:
+    """Plan the swaps, and the test of each mover that the cluster has after them."""
+    cib = view.configuration.cib
+    primitives = find_primitives(cib)
+    replaced = restoring.assign_replacements(
+        view.configuration, cluster, resources, set(movers.values())
+    )
+    plan.followed = {**movers, **replaced}
+    restored = {
+        name: restoring.build_restored(plan, cib, primitives[name], resources.get(followed, {}))
+        for name, followed in replaced.items()
+    }
+    try:
+        plan_swap(plan, view, cluster, list(restored), lambda old: restored[old.attrib["id"]])
+    except OtherNodeError as error:
+        plan.first_node = error.node
+    for name, followed in plan.followed.items():
+        patch = Patch(cib)
+        patch.replace(primitives[name], new := restored.get(name, primitives[name]))
+        nodes = {node for node in cluster.members if view.is_active(name, node)}
+        # After an interruption, Pacemaker might not have found the resource again.
+        is_running = cluster.node_name in nodes or bool(plan.marker and name in plan.marker.running)
+        plan.probes[name] = Probe(
+            new,
+            patch.to_command() if name in restored else (),
+            is_running=is_running,
+            is_running_elsewhere=bool(nodes) and not is_running,
+            allocation_id=(resources.get(followed, {}).get("ec2_settings") or {}).get(
+                "allocation_id", ""
+            ),
+        )
+    for name, primitive in primitives.items():
+        if is_replacement(primitive) and name not in replaced:
+            plan.add(
+                f"Delete the saved definition of {name} without restoring it, because its floating "
+                "IP is no longer in the cluster.",
+                edits.build_deletion(f"//primitive[@id='{name}']/{ORIGINAL_PATH}"),
+            )
 
 
 def _plan_removal(plan: Plan, cib: ET.Element) -> None:

@@ -90,7 +90,7 @@ def _list_mismatches(
     in_use = (status.get("private_ips") or {}).get(active)
     is_overruled = active and (not in_use or in_use["chosen"] != in_use["primary"])
     has_default = identify_agent(mover) in STOCK_AGENTS and not is_overruled
-    for node, values in _read_on_all_nodes(cib, mover).items():
+    for node, values in read_on_all_nodes(cib, mover).items():
         keys = STOCK_AGENTS.get(identify_agent(mover), ())
         if (named := next((values[key] for key in keys if key in values), ip)) != ip:
             yield f"{name} moves {named} on {node}, but the arbiter has {ip} for all nodes."
@@ -112,7 +112,7 @@ def _list_saved_mismatches(
 
     The other parameters can have changed on purpose since setup, and `setup --leave` updates them.
     """
-    for node, values in _read_on_all_nodes(cib, original).items():
+    for node, values in read_on_all_nodes(cib, original).items():
         if node in (status.get("private_ips") or {}) and (
             problem := _compare_private_ip(node, values, followed, status, has_default=False)
         ):
@@ -122,7 +122,8 @@ def _list_saved_mismatches(
             )
 
 
-def _read_on_all_nodes(cib: ET.Element, primitive: ET.Element) -> dict[str, dict[str, str]]:
+def read_on_all_nodes(cib: ET.Element, primitive: ET.Element) -> dict[str, dict[str, str]]:
+    """Return the result of `read_parameters` for each node, by the node's name."""
     nodes = (
         each for each in cib.iterfind("configuration/nodes/node") if each.get("type") != "remote"
     )

@@ -23,9 +23,11 @@ from eip_agent.pacemaker.setup.definitions import (
     find_primitives,
     get_agent,
 )
-from eip_agent.pacemaker.setup.edits import Marker, Patch, Plan, Probe
+from eip_agent.pacemaker.setup.edits import RC_RUNNING, RC_STOPPED, Marker, Patch, Plan, Probe
 
 WAIT_UNTIL_IDLE = ("crm_resource", "--wait", "--timeout=120s")
+_PENDING = "-1"
+"""The `op-status` of an operation that has not finished."""
 
 
 def plan_swap(
@@ -55,15 +57,14 @@ def plan_swap(
     plan.other_nodes = sorted(set(nodes.values()) - {node, ""})
     # Only the node that runs a replacement can create or delete its state file.
     if marker.node != node or not marker.resources:
-        first = marker.node if unfinished else plan.other_nodes[0]
-        raise OtherNodeError(f"Run this command on the active node, {first}, first.")
+        raise OtherNodeError(marker.node if unfinished else plan.other_nodes[0])
     begin, end = edits.build_maintenance_commands(cib, marker)
     if not unfinished:
         plan.commands += [begin, WAIT_UNTIL_IDLE]
     for name in marker.resources:
         old = find_primitives(cib)[name]
         new = convert(old) if name in names else old
-        _plan_resource_swap(plan, cib, old, new, is_running=name in marker.running)
+        plan_resource_swap(plan, cib, old, new, is_running=name in marker.running)
     plan.marker = marker
     plan.final_commands.append(end)
     # `crm_resource --refresh` erases the fail counts together with the history.
@@ -84,9 +85,10 @@ def _find_node(view: ClusterView, node_name: str, name: str) -> str:
     return next(iter(states), "")
 
 
-def _plan_resource_swap(
+def plan_resource_swap(
     plan: Plan, cib: ET.Element, old: ET.Element, new: ET.Element, *, is_running: bool
 ) -> None:
+    """Add the commands for one resource. If `new` is `old`, they only repeat its probe."""
     name = old.attrib["id"]
     resource = ("--resource", name)
     plan.changes.append(_describe_swap(old, new))
@@ -124,9 +126,30 @@ def _has_state_file(primitive: ET.Element) -> bool:
 
 def check_swap_complete(view: ClusterView, marker: Marker) -> None:
     """Raise `NotReadyError` unless the new agents have found the resources where they ran."""
+    checks.check_membership(view.build_cluster(marker.node, ()))
+    check_found(view, marker)
+
+
+def check_no_failed_probe(view: ClusterView, marker: Marker) -> None:
+    """Raise `SetupError` if a new agent has failed on a node. `crm_mon` hides some such results."""
+    cib, harmless = view.configuration.cib, (str(RC_RUNNING), str(RC_STOPPED))
+    for node in view.build_cluster(marker.node, ()).members:
+        for name in marker.resources:
+            agent = get_agent(find_primitives(cib)[name])
+            histories = cib.iterfind(f"status/*[@uname='{node}']//lrm_resource[@id='{name}']")
+            for result in (op for each in histories if get_agent(each) == agent for op in each):
+                if result.get("op-status") != _PENDING and result.get("rc-code") not in harmless:
+                    reason = result.get("exit-reason") or f"exit status {result.get('rc-code')}"
+                    raise SetupError(
+                        f"{agent} has failed on {node} ({reason}). "
+                        f"Run on {node}: eip-agent setup --leave --dry-run"
+                    )
+
+
+def check_found(view: ClusterView, marker: Marker) -> None:
+    """Do the same as `check_swap_complete`, but only for the nodes that are members now."""
     cib = view.configuration.cib
     cluster = view.build_cluster(marker.node, marker.resources)
-    checks.check_membership(cluster)
     for name in marker.resources:
         agent = get_agent(find_primitives(cib)[name])
         for node in cluster.members:
