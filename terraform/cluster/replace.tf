@@ -33,11 +33,24 @@ data "aws_eips" "tagged" {
 }
 
 resource "aws_lambda_invocation" "replace" {
-  for_each = local.replacements
+  count = length(local.replacements) > 0 ? 1 : 0
 
   function_name = data.aws_cloudformation_stack.arbiter.outputs["ApiFunction"]
-  input         = jsonencode({ action = "sync", cluster = var.cluster_id, replaces = each.value.options["replaces"], or_fail = true })
-  triggers      = { allocation_id = each.value.allocation_id }
+  input = jsonencode({
+    action   = "sync"
+    cluster  = var.cluster_id
+    replaces = [for address in local.replacements : address.options["replaces"]]
+    or_fail  = true
+  })
+  triggers = { for resource, address in local.replacements : resource => address.allocation_id }
 
   depends_on = [aws_ec2_tag.cluster, aws_iam_role_policy.fallback]
+
+  lifecycle {
+    # A refusal does not fail the invocation. A cluster that has never reported has no IP to replace.
+    postcondition {
+      condition     = try(jsondecode(self.result).reason_code == "unknown_cluster", false) || jsondecode(self.result).outcome != "refused"
+      error_message = "The arbiter has refused to replace the IP: ${jsondecode(self.result).message}. Update the stack to this module's version, and apply again with -replace for this resource."
+    }
+  }
 }

@@ -3,6 +3,10 @@
 from __future__ import annotations
 
 import json
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from typing import Any
 
 import pytest
@@ -17,6 +21,7 @@ from tests.deploy.test_terraform_clusters import (
     read_tags,
     terraform,
 )
+from tests.docs.pages import REAL_ACCOUNT, read_blocks
 from tests.support.cluster_driver import Cluster
 from tests.support.stack_fixtures import (
     NewCluster,
@@ -53,6 +58,25 @@ def cluster(new_cluster: NewCluster, terraform: Terraform) -> Cluster:
     return cluster
 
 
+@contextmanager
+def keep_reporting(cluster: Cluster) -> Iterator[None]:
+    """Report that n1 runs the service. The arbiter moves no IP to a silent node."""
+    has_ended = threading.Event()
+
+    def report() -> None:
+        while not has_ended.wait(3):
+            cluster.put(cluster.runs("n1", public_ips=None))
+            cluster.put(cluster.stands_by("n2", public_ips=None))
+
+    with ThreadPoolExecutor(1) as pool:
+        reports = pool.submit(report)
+        try:
+            yield
+        finally:
+            has_ended.set()
+        reports.result()
+
+
 def allocate(cluster: Cluster) -> Address:
     return Address("eip", *seeding.allocate_address(cluster.aws, {}))
 
@@ -82,13 +106,24 @@ def expect_switch(cluster: Cluster, new: Address, since: float) -> None:
     assert list_tagged(cluster) == {new.allocation_id}
 
 
+def fail_to_switch(cluster: Cluster, terraform: Terraform, new: Address, old: Address) -> None:
+    configure(terraform, module=declare_change(cluster, new, old))
+    fault = cluster.aws.faults.set(
+        "error", principal="operator", service="lambda", code="AccessDeniedException", status=403
+    )
+    terraform.run("apply", "-auto-approve", cwd=".", status=1)
+    assert fault.hits
+    fault.clear()
+
+
 def test_old_ip_loses_its_tags_only_after_the_switch_in_both_directions(
     cluster: Cluster, terraform: Terraform
 ) -> None:
     first, second = cluster.world.addresses["eip"], allocate(cluster)
     for old, new in ((first, second), (second, first)):
         since = cluster.aws.journal.now()
-        apply(terraform, module=declare_change(cluster, new, old))
+        with keep_reporting(cluster):
+            apply(terraform, module=declare_change(cluster, new, old))
         expect_switch(cluster, new, since)
         assert old.allocation_id in json.dumps(read_policies(cluster.aws, cluster.id))
     assert "No changes" in terraform.run("plan", "-detailed-exitcode", cwd=".")
@@ -109,12 +144,7 @@ def test_old_ip_fails_over_after_a_failed_apply_which_can_be_repeated(
     assert "set the option replaces" in output
     assert read_tags(cluster.aws) == tags
 
-    configure(terraform, module=declare_change(cluster, new, old))
-    fault = cluster.aws.faults.set(
-        "error", principal="operator", service="lambda", code="AccessDeniedException", status=403
-    )
-    terraform.run("apply", "-auto-approve", cwd=".", status=1)
-    assert fault.hits
+    fail_to_switch(cluster, terraform, new, old)
     assert tags <= read_tags(cluster.aws)
     cluster.aws.invoke("Reconciler", {})
     for stopped, started in (("n1", "n2"), ("n2", "n1")):
@@ -123,7 +153,23 @@ def test_old_ip_fails_over_after_a_failed_apply_which_can_be_repeated(
         assert cluster.world.holder() == started
         cluster.send(cluster.runs(started))
 
-    fault.clear()
     since = cluster.aws.journal.now()
-    terraform.run("apply", "-auto-approve", cwd=".")
+    with keep_reporting(cluster):
+        terraform.run("apply", "-auto-approve", cwd=".")
     expect_switch(cluster, new, since)
+
+
+def test_documented_commands_abandon_a_failed_change(
+    cluster: Cluster, terraform: Terraform
+) -> None:
+    old, new = cluster.world.addresses["eip"], allocate(cluster)
+    tags = read_tags(cluster.aws)
+    fail_to_switch(cluster, terraform, new, old)
+    configure(terraform, module=declare_change(cluster, old, None))
+    blocks = read_blocks("terraform-and-ansible.md", "Change the Elastic IP")
+    (block,) = (each for each in blocks if each.mark == REAL_ACCOUNT)
+    script = block.text.replace("eipalloc-0fedcba9876543210", new.allocation_id)
+    # The AWS CLI in Debian 12 is too old to read AWS_ENDPOINT_URL.
+    terraform.run_script(script.replace("aws ec2", 'aws --endpoint-url "$AWS_ENDPOINT_URL" ec2'))
+    assert tags <= read_tags(cluster.aws)
+    assert list_tagged(cluster) == {old.allocation_id}

@@ -152,7 +152,7 @@ class TaggedCluster:
                 self.ec2.create_tags(Resources=[object_id], Tags=[{"Key": key, "Value": value}])
 
     @contextmanager
-    def start(self, *, is_checked: bool = True) -> Iterator[None]:
+    def start(self) -> Iterator[None]:
         """Give the arbiter an empty table, and let both clusters report that n1 is active."""
         self.resources, self.has_fallback, self._incarnation = self.world.resources, True, 1
         if not self.has_all_ips("n1"):
@@ -162,8 +162,7 @@ class TaggedCluster:
             self.neighbor.world.associate("n1")
             self.send_reports()
             self.send_reports()
-            if is_checked:
-                assert self.check() == "", "the cluster must begin as ok"
+            assert self.check() == "", "the cluster must begin as ok"
             yield
 
     def _place_ips_on_n1(self) -> None:
