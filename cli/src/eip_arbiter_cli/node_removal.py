@@ -50,18 +50,22 @@ def remove_node(context: Context, /, cluster: str, node: str, **arguments: Any) 
     registered = _index_node_names(account.status)
     # A name refers to a member if there is one, because a clone has the same name as its original.
     ids = [item["instance"] for item in matches] or [i for i in registered if registered[i] == node]
+    # An interrupted run might have removed the node only from the arbiter.
+    removed = account.status.get("removed_nodes", {})
+    ids = ids or [i for i in removed if removed[i] == node][-1:]
     instance_id = ids[0] if len(ids) == 1 else node
     deregister = partial(context.control_plane.send, "remove-node", node=instance_id, **fields)
     with _suggest_state_only():
         instances = [] if arguments["state_only"] else account.find_instances_by_id([instance_id])
     if instance_id not in registered:
-        instances = [item for item in instances if get_tags(item).get(TAG_CLUSTER) == cluster]
+        owners = (cluster, None) if instance_id in removed else (cluster,)
+        instances = [item for item in instances if get_tags(item).get(TAG_CLUSTER) in owners]
     if instances and not account.status["addresses"]:
         # Refuse if the cluster's addresses belong to another stack, because only that stack's
         # arbiter knows whether the instance is the active node.
         view = Ec2View(account.find_elastic_ips(), account.find_route_tables(instances))
         read_tagged_addresses(account, view)
-    if instance_id not in registered and not instances:
+    if instance_id not in (*registered, *removed) and not instances:
         problem = f"Several instances are named {node}" if ids else f"{cluster} has no node {node}"
         command = account.build_command("status", "--verbose")
         raise PreconditionError(f"{problem}. To see the instance IDs, run: {command}")

@@ -1,16 +1,19 @@
-"""Kills `join` and `leave` after each of their AWS calls, and checks that a rerun completes."""
+"""Kills a command after each of its AWS calls, and checks that a rerun completes."""
 
 from __future__ import annotations
 
 import itertools
 import threading
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 import pytest
 from botocore.client import BaseClient
 from eip_arbiter_cli.errors import ExitCode
 
+from tests.integration.cli.test_fallback import expected_policies, read_policies
+from tests.integration.cli.test_membership import join_and_settle
 from tests.integration.cli.test_onboarding import (
     BUCKET,
     assert_installers_expire,
@@ -21,11 +24,13 @@ from tests.integration.cli.test_onboarding import (
     list_moves,
     mixed,
     read_setup,
+    reset_setup,
     run_on_node,
     stop_agents,
 )
 from tests.support.cli_fixtures import Run
 from tests.support.cluster_driver import Cluster
+from tests.support.stack_fixtures import NewCluster
 
 pytestmark = pytest.mark.nightly
 
@@ -96,3 +101,25 @@ def test_leave_can_be_rerun_after_being_killed_at_any_step(run: Run, mixed: Clus
             break
     assert number == 13, "4 requests, the Elastic IP, 3 tables, policy, 2 interfaces, instances"
     assert list_moves(mixed.aws, since) == []
+
+
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("is_terminated", [False, True])
+def test_remove_node_can_be_rerun_after_being_killed_at_any_step(
+    run: Run, new_cluster: NewCluster, is_terminated: bool
+) -> None:
+    for number in itertools.count(1):
+        web = new_cluster()
+        web.world.associate("n1")
+        join_and_settle(run, reset_setup(web))
+        if is_terminated:
+            ec2(web).terminate_instances(InstanceIds=[web.instance("n2")])
+        remove = partial(run, "remove-node", web.id, "n2", "--yes")
+        was_killed = run_and_kill_after(number, remove)
+        assert remove().status == ExitCode.OK
+        assert read_policies(web) == expected_policies(web, "n1")
+        assert is_terminated or set(read_setup(web)) == {"n1", "n1-interface", "eip", "policy"}
+        assert set(web.snapshot.nodes) == {web.instance("n1")}
+        if not was_killed:
+            break
+    assert number > 3
