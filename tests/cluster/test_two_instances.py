@@ -8,7 +8,6 @@ To see the output of the commands, run pytest with `-rP`.
 from __future__ import annotations
 
 import contextlib
-import json
 import subprocess
 import sys
 import time
@@ -27,12 +26,10 @@ from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.connectivity import LAYOUTS
 from tools.lab.emulator.world import Address, World
 from tools.lab.environment import Environment, PublicIpFilter
-from tools.lab.mailbox import run_cli_process
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.nightly, pytest.mark.timeout(1500)]
 
 PAGE = "two-instances.md"
-WAIT_SECONDS = 300
 METADATA_PORT = 8169
 PREPARE_DISK = """
 echo {hostname} > /etc/hostname
@@ -129,16 +126,6 @@ def enforce_security_group(environment: Environment, group_id: str) -> None:
         environment.cluster.shell(node, "\n".join([*commands, "iptables -P INPUT DROP"]))
 
 
-def wait_for_status(environment: Environment, state: str, active_node: str) -> None:
-    def has_status() -> bool:
-        process = run_cli_process(environment.aws, "status", CLUSTER_ID, "--json")
-        status = json.loads(process.stdout or "{}")
-        nodes = [address["active_node"] for address in status.get("addresses", ())]
-        return (status.get("state"), nodes) == (state, [active_node])
-
-    environment.cluster.wait_until(has_status, f"{state} on {active_node}", WAIT_SECONDS)
-
-
 def leave(environment: Environment, user: Terminal) -> None:
     """Follow docs/leave.md in a cluster that has never had a resource agent for its IP."""
     usual, on_workstation = read_blocks("leave.md", "Remove a cluster")
@@ -156,7 +143,7 @@ def test_tutorial_leads_from_two_instances_to_a_failover(instances: Environment)
     add_role, add_rules, associate = read_blocks(PAGE, "1. Prepare the instances")
     install, create_cluster = read_blocks(PAGE, "2. Create the cluster")
     join, setup = read_blocks(PAGE, "3. Add EIP Arbiter")
-    check, stop_corosync, start_node = read_blocks(PAGE, "4. Test a failover")
+    check, stop_corosync, check_again, start_node, wait = read_blocks(PAGE, "4. Test a failover")
     user, world, group_id = (
         Terminal(instances, print),
         instances.world,
@@ -180,18 +167,17 @@ def test_tutorial_leads_from_two_instances_to_a_failover(instances: Environment)
         output = user.run_on_workstation(join.text)
         assert "must change first" not in output
         for node in instances.cluster.nodes:
-            user.run_on_node(node, find_install_command(output))
+            assert "not confirmed" not in user.run_on_node(node, find_install_command(output))
         user.run_on_node("n1", setup.text)
 
-        wait_for_status(instances, "ok", "n1")
         assert get_hostname(instances, "n1") in user.run_on_workstation(check.text)
         user.run_on_node("n1", stop_corosync.text)
-        time.sleep(30)  # As the page requires.
-        wait_for_status(instances, "at_risk", "n2")
         # The status command exits with an error unless the cluster is ok.
-        assert get_hostname(instances, "n2") in user.run_on_workstation(f"set +e\n{check.text}")
+        output = user.run_on_workstation(f"{check_again.text.strip()} || true")
+        assert get_hostname(instances, "n2") in output
+        assert "web is at risk" in output
         user.run_on_node("n2", start_node.text)
-        wait_for_status(instances, "ok", "n2")
+        assert "nginx runs on n2" in user.run_on_workstation(wait.text)
 
         leave(instances, user)
         assert get_hostname(instances, "n2") in user.run_on_workstation("curl http://203.0.113.1/")
