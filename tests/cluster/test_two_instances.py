@@ -10,7 +10,6 @@ from __future__ import annotations
 import contextlib
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 
 import pytest
@@ -128,12 +127,11 @@ def enforce_security_group(environment: Environment, group_id: str) -> None:
 
 def leave(environment: Environment, user: Terminal) -> None:
     """Follow docs/leave.md in a cluster that has never had a resource agent for its IP."""
-    usual, on_workstation = read_blocks("leave.md", "Remove a cluster")
+    _, usual, on_workstation = read_blocks("leave.md", "Remove a cluster")
     (with_option,) = read_blocks("leave.md", "If there is no resource agent to restore")
     assert "Nothing was changed" in user.run_on_node("n2", f"! {usual.text.strip()}")
     for node in ("n2", "n1"):
         assert "nothing moves its floating IP" in user.run_on_node(node, with_option.text)
-    time.sleep(30)  # As the page requires.
     user.run_on_workstation(on_workstation.text)
     for node in environment.cluster.nodes:
         user.run_on_node(node, "sudo /usr/lib/eip-agent/uninstall")
