@@ -29,6 +29,7 @@ from tools.lab.environment import Environment, PublicIpFilter
 pytestmark = [pytest.mark.real_cluster, pytest.mark.nightly, pytest.mark.timeout(1500)]
 
 PAGE = "two-instances.md"
+WAIT_SECONDS = 300
 METADATA_PORT = 8169
 PREPARE_DISK = """
 echo {hostname} > /etc/hostname
@@ -170,10 +171,13 @@ def test_tutorial_leads_from_two_instances_to_a_failover(instances: Environment)
 
         assert get_hostname(instances, "n1") in user.run_on_workstation(check.text)
         user.run_on_node("n1", stop_corosync.text)
-        # The status command exits with an error unless the cluster is ok.
-        output = user.run_on_workstation(f"{check_again.text.strip()} || true")
-        assert get_hostname(instances, "n2") in output
-        assert "web is at risk" in output
+        assert get_hostname(instances, "n2") in user.run_on_workstation(check_again.text)
+        # nginx responds just before Pacemaker has recorded its start.
+        instances.cluster.wait_until(
+            lambda: "web is at risk" in user.run_on_workstation("! eip-arbiter status web"),
+            "the status warns",
+            WAIT_SECONDS,
+        )
         user.run_on_node("n2", start_node.text)
         assert "nginx runs on n2" in user.run_on_workstation(wait.text)
 
