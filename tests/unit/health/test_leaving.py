@@ -45,3 +45,13 @@ def test_one_node_cannot_leave_for_a_silent_peer() -> None:
 def test_outage_is_seen_by_the_node_that_has_not_left_yet() -> None:
     alone = n2(members=("n2",), suspects={"n1": 60_000})
     assert assess(left(n1(ago_ms=90_000)), alone).severity == "critical"
+
+
+def test_node_that_dies_after_it_has_left_is_an_alert_while_another_node_reports() -> None:
+    survivor = with_old_agent(n1(members=("n1",), suspects={"n2": 60_000}))
+    cluster = assess(survivor, left(n2(ago_ms=90_000)))
+    alerts, _ = update_alerts(cluster, {}, NOW)
+    assert (cluster.severity, bool(update_alerts(cluster, alerts, NOW + HOUR_MS)[1])) == (
+        "warning",
+        True,
+    )
