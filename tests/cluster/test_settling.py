@@ -61,3 +61,17 @@ def test_switchover_moves_both_ips_of_a_service_without_a_resource(cluster: Clus
     process = cluster.run_cli("switchover", CLUSTER_ID, f"--to={cluster.standby}", "--yes")
     assert process.returncode == 0
     assert [cluster.world.holder(name) for name in cluster.world.resources] == [cluster.standby] * 2
+
+
+@scenario("web", migrates_from="awseip")
+def test_setup_fails_while_the_arbiter_is_down_and_can_be_repeated(cluster: Cluster) -> None:
+    add_cluster(cluster)
+    for node in cluster.nodes:
+        cluster.run("eip-agent status || true", node)  # This waits for the first results.
+    cluster.fail_aws_service("lambda")
+    output = cluster.run("eip-agent setup --yes 2>&1 || echo status $?", cluster.active)
+    assert "Pacemaker is set up" in output
+    assert output.strip().endswith("status 69")
+    cluster.restore_aws()
+    assert "Nothing to change" in run_setup(cluster)
+    assert cluster.read_status()["state"] == "ok"
