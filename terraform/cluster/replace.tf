@@ -1,5 +1,8 @@
-# Changes an Elastic IP without suspending failover. Terraform tags the new IP, lets the arbiter switch to it, and only
-# then removes the old IP's tags. If an apply stops at any point, the IP that the arbiter uses has its tags.
+# Changes an Elastic IP. Terraform moves the tags to the new IP, and makes the arbiter switch to it immediately. The
+# lookups refuse a change that the arbiter would not apply, before the old IP loses its tags.
+#
+# `create_before_destroy` would keep those tags until after the switch. However, Terraform extends that setting to the
+# user's instances, and it loses a tag that is replaced with itself, as it is if an ID is unknown during the plan.
 
 locals {
   replacements = { for resource, address in var.addresses : resource => address if contains(keys(address.options), "replaces") }
@@ -32,6 +35,41 @@ data "aws_eips" "tagged" {
   }
 }
 
+data "aws_eips" "in_use" {
+  for_each = local.replacements
+
+  filter {
+    name   = "allocation-id"
+    values = [each.value.allocation_id]
+  }
+  filter {
+    name   = "association-id"
+    values = ["eipassoc-*"]
+  }
+
+  lifecycle {
+    postcondition {
+      condition     = length(setsubtract(self.allocation_ids, data.aws_eips.tagged[each.key].allocation_ids)) == 0
+      error_message = "The new Elastic IP ${each.value.allocation_id} is in use. Disassociate it first, or use another IP."
+    }
+  }
+}
+
+data "aws_lambda_invocation" "status" {
+  count = length(local.replacements) > 0 ? 1 : 0
+
+  function_name = data.aws_cloudformation_stack.arbiter.outputs["ApiFunction"]
+  input         = jsonencode({ action = "status", cluster = var.cluster_id })
+
+  lifecycle {
+    # A cluster that has never reported has no IP to replace.
+    postcondition {
+      condition     = can(jsondecode(self.result).removed_resources) || try(jsondecode(self.result).reason_code == "unknown_cluster", false)
+      error_message = "The arbiter cannot change the Elastic IP, because it is failing or is older than this module. If the change is finished, remove the option replaces."
+    }
+  }
+}
+
 resource "aws_lambda_invocation" "replace" {
   count = length(local.replacements) > 0 ? 1 : 0
 
@@ -45,12 +83,4 @@ resource "aws_lambda_invocation" "replace" {
   triggers = { for resource, address in local.replacements : resource => address.allocation_id }
 
   depends_on = [aws_ec2_tag.cluster, aws_iam_role_policy.fallback]
-
-  lifecycle {
-    # A refusal does not fail the invocation. A cluster that has never reported has no IP to replace.
-    postcondition {
-      condition     = try(jsondecode(self.result).reason_code == "unknown_cluster", false) || jsondecode(self.result).outcome != "refused"
-      error_message = "The arbiter has refused to replace the IP: ${jsondecode(self.result).message}. Update the stack to this module's version, and apply again with -replace for this resource."
-    }
-  }
 }
