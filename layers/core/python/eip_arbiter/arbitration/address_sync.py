@@ -238,6 +238,8 @@ def _replace_address(plan: SyncPlan, old: Address, tag: TaggedAddress) -> None:
     new = replace(tag.to_address(), decision=old.decision).with_observed(discovered_at_ms=0)
     if old.decision.holder:
         new = new.with_decision(phase=Phase.MOVING, failure=None, move_reason=f"it {message}")
+    if old.ip == tag.ip:  # A call for the released allocation can move nothing, so end its lease.
+        new = new.with_decision(deadline_ms=0)
     plan.record(TagChange.ADDED, new.with_decision(changed_at_ms=plan.now_ms), message)
 
 
