@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from tests.cluster.harness.cluster import Cluster
+from tests.cluster.harness.procedures import Procedure
 from tests.cluster.harness.scenario import ONE_MOVE, scenario
 from tests.cluster.test_emails import NGINX_CONFIG
 from tests.cluster.test_tutorial import open_terminal
@@ -70,6 +71,7 @@ def test_drill_fences_each_node_and_its_takeovers_are_shown(cluster: Cluster) ->
             drill.fence()
             assert cluster.machines.powered_nodes == (new,)
             drill.restart_old_node()
+            Procedure(cluster, "operations.md", "Run a drill").run("eip-arbiter status web --wait")
             cluster.wait_until_ready()
             cluster.run_reconciler()
         assert re.search(rf"by {new}: \d+ \w+ ago", cluster.run_cli("status", CLUSTER_ID).stdout)
