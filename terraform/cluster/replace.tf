@@ -77,10 +77,17 @@ resource "aws_lambda_invocation" "replace" {
   input = jsonencode({
     action   = "sync"
     cluster  = var.cluster_id
-    replaces = [for address in local.replacements : address.options["replaces"]]
+    replaces = join(",", [for address in local.replacements : address.options["replaces"]])
     or_fail  = true
   })
   triggers = { for resource, address in local.replacements : resource => address.allocation_id }
 
   depends_on = [aws_ec2_tag.cluster, aws_iam_role_policy.fallback]
+
+  lifecycle {
+    precondition {
+      condition     = alltrue([for address in local.replacements : can(cidrnetmask("${address.options["replaces"]}/32"))])
+      error_message = "The option replaces must be the old Elastic IP, such as 203.0.113.10."
+    }
+  }
 }

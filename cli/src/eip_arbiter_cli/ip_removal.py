@@ -118,7 +118,7 @@ def _plan_cleanup(account: Account, resource: str, remaining: dict[str, AddressS
     view = Ec2View(account.find_elastic_ips(), tables)
     needed = {x["AllocationId"] for ip, x in view.elastic_ips.items() if ip in remaining}
     needed.update(*map(view.find_targets, remaining))
-    fallback_plan.plan_address_removal(account, nodes, needed)
+    account.changes += fallback_plan.list_address_removals(account, nodes, needed)
 
 
 def _describe_following_node(account: Account, resource: str) -> str:

@@ -69,7 +69,7 @@ def update_recoveries(
         polled_at: When this poll began, on the monotonic clock.
         clock_offset_seconds: The wall clock minus the monotonic clock.
     """
-    updated = dict(recoveries)
+    updated = {key: each for key, each in recoveries.items() if key[0] in cluster.services}
     for name, service in cluster.services.items():
         for node, failures in service.failures.items():
             was_observed = previous.is_joined and node in previous.members

@@ -231,7 +231,7 @@ class Agent:
         could_run, errors = {}, []
         requested = before.request.resource if before.request else ""
         try:
-            for name in before.settings.resources:
+            for name in before.cluster.services:
                 # A move can work although a failover would not, and the reverse.
                 ask = self.manager.could_run if name == requested else self.manager.would_take_over
                 try:
@@ -247,7 +247,12 @@ class Agent:
                 lambda s: replace(
                     s,
                     prediction=Prediction(
-                        could_run, revision, asked_at, s.now - asked_at, requested
+                        could_run,
+                        revision,
+                        asked_at,
+                        s.now - asked_at,
+                        requested,
+                        tuple(before.cluster.services),
                     ),
                 )
             )

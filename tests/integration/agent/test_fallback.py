@@ -239,6 +239,7 @@ def test_unwritable_state_directory_is_a_problem_but_does_not_prevent_a_move(
 @pytest.mark.slow
 def test_missing_permission_is_shown_until_it_is_granted(standby: Standby) -> None:
     standby.cluster.world.revoke_fallback()
+    standby.node.set_constant("pending.STARTUP_SECONDS", 1)
     standby.node.spawn()
     error = "refused: DescribeAddresses: UnauthorizedOperation"
     standby.wait_for_problem(NOT_WORKING + error)
@@ -283,6 +284,7 @@ def test_check_and_doctor_pass_with_a_route_to_ec2(standby: Standby) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("standby", ["private-without-ec2"], indirect=True)
 def test_check_and_doctor_fail_without_a_vpc_endpoint_for_ec2(standby: Standby) -> None:
+    standby.node.set_constant("pending.STARTUP_SECONDS", 1)
     standby.node.spawn()
     standby.wait_for_problem(f"{NOT_WORKING}timeout")
     level, message = standby.run_doctor()

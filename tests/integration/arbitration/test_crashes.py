@@ -145,7 +145,8 @@ REGISTER_CALLS = (*DESCRIBE_CALLS, "GetItem", "PutItem", "PutItem")
 SCENARIOS = [
     Scenario(
         "the first claim of a new cluster",
-        (*REGISTER_CALLS, "UpdateItem", "GetItem", "UpdateItem", *MOVE_CALLS),
+        # The second UpdateItem adds the cluster to the list of clusters.
+        (*REGISTER_CALLS, "UpdateItem", "UpdateItem", "GetItem", "UpdateItem", *MOVE_CALLS),
         first_claim,
         n2_registers_and_claims,
         "n2",

@@ -233,6 +233,9 @@ def test_resource_agent_of_a_removed_ip_is_not_restored(cluster, capsys, followe
     cluster.resources, cluster.ips = (followed, "second"), {followed: IP, "second": OTHER_IP}
     migrate(cluster, *([WEB, AWSEIP, SECOND] if followed == "web" else [AWSEIP, SECOND, WEB]))
     cluster.resources = (followed,)
+    assert_refused(cluster, capsys, "`resources` names no resource", leave=True)
+    assert_refused(cluster, capsys, "second has a saved", leave=True, allow_no_failover=True)
+    cluster.removed = ("second",)
     for cluster.node in NODES:
         assert cluster.run_setup(leave=True) == 0
     assert "saved definition of second without restoring it" in capsys.readouterr().out
@@ -243,6 +246,9 @@ def test_resource_agent_of_a_removed_ip_is_not_restored(cluster, capsys, followe
 def test_ip_without_a_resource_agent_does_not_inherit_that_of_a_removed_ip(cluster, capsys):
     migrate(cluster, AWSEIP, build_primitive("second", "pacemaker:Dummy"), WEB)
     cluster.resources, cluster.ips = ("second",), {"second": OTHER_IP}
+    cluster.removed = ("eip",)
+    assert cluster.run_setup(dry_run=True) == 0
+    assert "join again" not in capsys.readouterr().out
     assert_refused(cluster, capsys, "no resource agent to restore for second", leave=True)
     assert cluster.run_setup(leave=True, allow_no_failover=True) == 0
     assert cluster.get_type("eip") == "Dummy"

@@ -8,6 +8,8 @@ from pathlib import Path
 from eip_agent import removed_resources, verdict_files
 from eip_agent.arrival import Verdict
 from eip_agent.config import Settings
+from eip_agent.pacemaker.manager import _has_stopped_here
+from eip_agent.recovery import Recovery, update_recoveries
 
 from tests.unit.agent.harness import Node
 
@@ -25,6 +27,28 @@ def test_removed_resource_is_ignored_until_it_has_an_ip_again() -> None:
     assert (list(report.resources), report.fallback_error) == (["eip"], "")
     node.set_arbiter_state(removed_resources={})
     assert list(node.run(10).report.resources) == ["eip", "eip2"]
+
+
+def test_resource_that_is_followed_again_gets_a_prediction_without_a_timer() -> None:
+    node = start_with_two_resources()
+    services = node.snapshot.cluster.services
+    node.set_arbiter_state(removed_resources={"eip2": "203.0.113.20"})
+    node.set_cluster(services={"eip": services["eip"]})
+    assert list(node.run(20).snapshot.prediction.could_run) == ["eip"]
+    node.set_arbiter_state(removed_resources={})
+    node.set_cluster(services=services)
+    assert node.run(20).report.resources["eip2"].could_run
+
+
+def test_poll_tolerates_a_resource_that_the_previous_poll_lacked() -> None:
+    cluster = start_with_two_resources().snapshot.cluster
+    assert _has_stopped_here(replace(cluster, services={}), cluster)
+
+
+def test_recovery_of_a_removed_resource_is_forgotten() -> None:
+    cluster = start_with_two_resources().snapshot.cluster
+    without = replace(cluster, services={"eip": cluster.services["eip"]})
+    assert update_recoveries({("eip2", "app"): Recovery()}, cluster, without, 0, 0) == {}
 
 
 def test_last_configured_resource_is_never_ignored() -> None:

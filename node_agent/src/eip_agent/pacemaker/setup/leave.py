@@ -12,8 +12,20 @@ from typing import Any
 from eip_agent.cluster import Cluster
 from eip_agent.pacemaker.constraints import MOVE_PREFIX, PREFERENCE_PREFIX
 from eip_agent.pacemaker.services import ClusterView
-from eip_agent.pacemaker.setup import NoFailoverError, OtherNodeError, edits, merges, restoring
-from eip_agent.pacemaker.setup.definitions import ORIGINAL_PATH, find_primitives, is_replacement
+from eip_agent.pacemaker.setup import (
+    NoFailoverError,
+    OtherNodeError,
+    SetupError,
+    edits,
+    merges,
+    restoring,
+)
+from eip_agent.pacemaker.setup.definitions import (
+    ORIGINAL_ATTRIBUTE,
+    ORIGINAL_PATH,
+    find_primitives,
+    is_replacement,
+)
 from eip_agent.pacemaker.setup.edits import Patch, Plan, Probe
 from eip_agent.pacemaker.setup.plan import ALERT_ID
 from eip_agent.pacemaker.setup.swaps import plan_swap
@@ -38,10 +50,12 @@ def plan_leave(
     is_agent_enabled: bool,
     allow_no_failover: bool = False,
     no_restore: bool = False,
+    removed: Collection[str] = (),
 ) -> Plan:
     """Return the plan for `setup --leave`. It needs no agent or arbiter.
 
     `resources` has the status of each followed resource, as far as a running agent knows it.
+    `removed` has the resources whose IPs `eip-arbiter remove-ip` has removed.
 
     Raises:
         SetupError: The plan cannot run. Without `allow_no_failover` or `no_restore`, a plan is also
@@ -61,6 +75,7 @@ def plan_leave(
         plan.probes = {name: Probe(find_primitives(cib)[name], ()) for name in running}
     else:
         _plan_restore(plan, view, cluster, resources, movers)
+        _plan_forgetting(plan, view, removed)
     if is_agent_enabled:
         # This precedes the removal, because a running agent would write its preference again.
         change = "Stop and disable eip-agent on this node."
@@ -145,13 +160,35 @@ def _plan_restore(
                 "allocation_id", ""
             ),
         )
+
+
+def _plan_forgetting(plan: Plan, view: ClusterView, removed: Collection[str]) -> None:
+    """Plan to delete the saved definitions of the removed IPs.
+
+    Raises:
+        SetupError: A saved definition is neither restored nor known to be for a removed IP.
+    """
+    configuration = view.configuration
+    # A replacement is the followed resource or, if that is not a Dummy, a part of its service.
+    primitives, obsolete = find_primitives(configuration.cib), set(removed)
+    for name in removed:
+        if name not in primitives or primitives[name].get("type") not in ("Dummy", "IPaddr2"):
+            obsolete.update(configuration.find_colocated(name))
     for name, primitive in primitives.items():
-        if is_replacement(primitive) and name not in replaced:
-            plan.add(
-                f"Delete the saved definition of {name} without restoring it, because its floating "
-                "IP is no longer in the cluster.",
-                edits.build_deletion(f"//primitive[@id='{name}']/{ORIGINAL_PATH}"),
+        if not is_replacement(primitive) or name in plan.followed:
+            continue
+        if name not in obsolete:
+            raise SetupError(
+                f"{name} has a saved definition, but the setting `resources` names no resource for "
+                "its floating IP. Nothing was changed. If the IP is still in the cluster, correct "
+                "that setting on each node, as `eip-arbiter join` does. Otherwise, run: "
+                f"crm_resource --meta --delete-parameter {ORIGINAL_ATTRIBUTE} --resource {name}"
             )
+        plan.add(
+            f"Delete the saved definition of {name} without restoring it, because its floating IP "
+            "is no longer in the cluster.",
+            edits.build_deletion(f"//primitive[@id='{name}']/{ORIGINAL_PATH}"),
+        )
 
 
 def _plan_removal(plan: Plan, cib: ET.Element) -> None:

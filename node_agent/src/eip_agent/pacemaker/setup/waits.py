@@ -32,6 +32,10 @@ def find_replacements(
     # The saved definition has an outdated IP after `eip-arbiter join --replace`.
     for must_name_ip in (True, False):
         for followed in sorted(cluster.services.keys() - {*taken, *found.values()}):
+            # A followed Dummy is the resource of an IP that was added without a resource agent.
+            is_dummy = followed in primitives and primitives[followed].get("type") == "Dummy"
+            if is_dummy and not must_name_ip:
+                continue
             names = [
                 name
                 for name in replaced.intersection(cluster.services[followed].all_parts)
