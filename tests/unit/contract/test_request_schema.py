@@ -64,7 +64,7 @@ def test_value_of_the_wrong_type_is_refused_with_one_short_error() -> None:
 def test_string_with_an_invalid_suffix_is_refused(suffix: str) -> None:
     for action, name, field in FIELDS:
         if "pattern" in field:
-            value = "1795352400000#a" if name == "next_token" else "a"
+            value = "1795352400000#a" if name == "next_token" else "1"
             validate_request({**SAMPLES[action], name: value})
             (error,) = list_errors({**SAMPLES[action], name: value + suffix})
             assert error.startswith(f"{name} is ")
