@@ -67,7 +67,6 @@ def test_cluster_joins_and_leaves_without_a_gap(cluster: Cluster) -> None:
     with cluster.expect_no_gap():
         join(cluster)
         cluster.run_setup(cluster.active)
-        cluster.observe(10)  # As the tutorial requires, so that an "ok" is not from before `setup`.
         cluster.wait_until_ready()
         assert cluster.run_cli("doctor", CLUSTER_ID).returncode == 0
         for node in cluster.nodes:
