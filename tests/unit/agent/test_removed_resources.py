@@ -36,7 +36,7 @@ def test_resource_that_is_followed_again_gets_a_prediction_without_a_timer() -> 
     node.set_cluster(services={"eip": services["eip"]})
     assert list(node.run(20).snapshot.prediction.could_run) == ["eip"]
     node.set_arbiter_state(removed_resources={})
-    node.set_cluster(services=services)
+    node.cluster = replace(node.cluster, services=services)  # The revision stays the same.
     assert node.run(20).report.resources["eip2"].could_run
 
 
