@@ -98,3 +98,12 @@ def test_start_wakes_the_daemon(run, tmp_path):
     with os.fdopen(os.open(tmp_path / "alerts", os.O_RDWR | os.O_NONBLOCK), "rb") as pipe:
         assert run("start") == SUCCESS
         assert pipe.read() == b"\n"
+
+
+def test_probe_of_a_check_does_not_wait_for_the_tests(run, tmp_path):
+    os.mkfifo(tmp_path / "arguments")  # The stub blocks until this test reads the pipe.
+    (tmp_path / "eip-agent").write_text('#!/bin/sh\necho "$*" | timeout 60 tee arguments\n')
+    (tmp_path / "eip-agent").chmod(0o755)
+    assert run("monitor", leave_check="true") == NOT_RUNNING
+    output = subprocess.check_output(["cat", tmp_path / "arguments"], timeout=60)
+    assert output == b"setup --answer-check eip\n"

@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 from eip_agent.pacemaker import runner
-from eip_agent.pacemaker.setup import SetupError, ec2_checks, parameters
+from eip_agent.pacemaker.setup import SetupError, ec2_checks, parameters, peers
 from eip_agent.pacemaker.setup.command import EXIT_FAILED, EXIT_OTHER_NODE
 
 from tests.pacemaker.setup.test_setup import (
@@ -86,8 +86,8 @@ def test_each_node_refuses_without_its_permissions(cluster, capsys, monkeypatch,
 
 def test_standby_node_is_checked_after_the_active_node_has_left(cluster, capsys, monkeypatch):
     migrate(cluster, AWSEIP, WEB)
-    deny_ec2(monkeypatch, cluster, "n2")
     assert cluster.run_setup(leave=True) == 0
+    deny_ec2(monkeypatch, cluster, "n2")
     cluster.node = "n2"
     assert_refused(cluster, capsys, WAY_OUT, leave=True)
     assert (cluster.run_setup(leave=True, no_restore=True), cluster.enabled_agents) == (0, set())
@@ -119,7 +119,7 @@ def test_monitor_runs_without_the_permissions_of_the_fallback(cluster, monkeypat
         return run(*command, **options)
 
     monkeypatch.setattr(runner, "run", record)
-    assert (cluster.run_setup(leave=True), environments) == (0, ["eip-agent-leave"])
+    assert (cluster.run_setup(leave=True), environments) == (0, ["eip-agent-leave"] * len(NODES))
 
 
 DUPLICATE_ID = AWSEIP.replace('id="eip-params"', 'id="service"').encode()
@@ -141,10 +141,16 @@ def test_broken_saved_definition_is_refused_and_has_a_way_out(cluster, capsys, v
 
 
 @pytest.mark.parametrize("result", [0, 1, 5])
-def test_swap_is_undone_if_the_probe_fails_on_another_node(cluster, result):
-    before = migrate(cluster, AWSEIP, WEB)
-    cluster.probe_results["awseip", "n2"] = result
+def test_swap_is_undone_if_the_probe_fails_on_another_node(cluster, monkeypatch, result):
+    before, check = migrate(cluster, AWSEIP, WEB), peers.check
+
+    def break_after_check(*arguments):
+        check(*arguments)
+        cluster.probe_results["awseip", "n2"] = result
+
+    monkeypatch.setattr(peers, "check", break_after_check)
     assert cluster.run_setup(leave=True) == EXIT_FAILED
+    assert cluster.changes
     assert_still_set_up(cluster, before)
 
 
@@ -162,7 +168,7 @@ def test_signals_undo_the_swap_and_do_not_interrupt_that(cluster, monkeypatch, n
     before, run = migrate(cluster, AWSEIP, WEB), runner.run
 
     def send_signal(*command, **options):
-        if "--refresh" in command:
+        if "--refresh" in command and "eip" in command:
             assert signal.getsignal(number) != signal.SIG_DFL
             signal.raise_signal(number)
         return run(*command, **options)

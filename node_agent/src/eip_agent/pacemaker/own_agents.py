@@ -29,10 +29,18 @@ def list_failed_probes(cib: ET.Element, node: str) -> tuple[str, ...]:
 
     Pacemaker bans a resource from such a node until the resource's history is erased.
     """
-    path = f"status/node_state[@uname='{node}']/lrm/*/lrm_resource[@provider='{PROVIDER}']"
     return tuple(
-        history.attrib["id"].partition(":")[0]
+        name
+        for name, agent in find_not_installed(cib, node).items()
+        if os.path.exists(os.path.join(movers.OCF_FOLDER, PROVIDER, agent))
+    )
+
+
+def find_not_installed(cib: ET.Element, node: str) -> dict[str, str]:
+    """Return the type of each resource for which a node has not found one of these agents."""
+    path = f"status/node_state[@uname='{node}']/lrm/*/lrm_resource[@provider='{PROVIDER}']"
+    return {
+        history.attrib["id"].partition(":")[0]: history.attrib["type"]
         for history in cib.iterfind(path)
         if history.find(f"*[@rc-code='{_RC_NOT_INSTALLED}']") is not None
-        if os.path.exists(os.path.join(movers.OCF_FOLDER, PROVIDER, history.attrib["type"]))
-    )
+    }
