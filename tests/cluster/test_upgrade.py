@@ -211,5 +211,5 @@ def test_replaced_ip_is_kept_after_a_rollback(cluster: Cluster, previous: Path) 
         deploy(cluster, previous)
     fail_over(cluster)
     assert set(read_versions(cluster).values()) == {PREVIOUS_VERSION}
-    leave(cluster)
+    leave(cluster, pause_seconds=30)  # The docs of the previous version require that pause.
     move_with_resource_agent(cluster)

@@ -91,7 +91,7 @@ def migrate(cluster: Cluster, *options: str, setup_options: str = "") -> None:
         cluster.run_reconciler()
 
 
-def leave(cluster: Cluster, options: str = "") -> str:
+def leave(cluster: Cluster, options: str = "", *, pause_seconds: float = 0) -> str:
     """Follow steps 2 and 3 of "Remove a cluster", and return the active node's output."""
     page = Procedure(cluster, "leave.md", "Remove a cluster")
     nodes = sorted(cluster.nodes, key=lambda node: node != cluster.active)
@@ -100,6 +100,7 @@ def leave(cluster: Cluster, options: str = "") -> str:
         outputs = [
             page.run_on_node(each, "sudo eip-agent setup --leave\n", options) for each in nodes
         ]
+        cluster.observe(pause_seconds)
         page.run("eip-arbiter leave")
         cluster.wait_until_ready()
     return outputs[0]
