@@ -13,6 +13,8 @@ Ec2Object = Mapping[str, Any]
 
 DESTINATION_KEYS = ("DestinationCidrBlock", "DestinationIpv6CidrBlock", "DestinationPrefixListId")
 """The fields in which EC2 can return a route's destination."""
+MAX_FILTER_VALUES = 200
+"""The most values that EC2 accepts in all filters of one Describe call."""
 LEAVE_USER_AGENT = "eip-agent-leave"
 """The word in the User-Agent of the calls with which `eip-agent setup --leave` checks permissions.
 
