@@ -16,7 +16,9 @@ data "aws_partition" "current" {}
 
 locals {
   prefix = "eip-arbiter/${var.release}/"
-  bucket = "https://s3.${data.aws_region.current.id}.${data.aws_partition.current.dns_suffix}/${var.bucket}"
+  # Newer AWS providers deprecate `id` and `name`, and older ones lack `region`. All have this host name.
+  region = split(".", data.aws_region.current.endpoint)[1]
+  bucket = "https://s3.${local.region}.${data.aws_partition.current.dns_suffix}/${var.bucket}"
 }
 
 resource "aws_cloudformation_stack" "arbiter" {
