@@ -62,6 +62,7 @@ def test_upgrade_in_a_shared_vpc_keeps_the_overlay_ip(
     register_nodes(mixed)
     role = "arn:aws:iam::444455556666:role/routes"
     monkeypatch.setitem(mixed.aws.stack.outputs, "RouteTablesRole", role)
+    mixed.world.share_vpc()
     ids = list(mixed.world.overlays["vip"].tables)
     for principal, sees_tags in (("lab", True), ("operator", False)):
         response = mixed.aws.client("ec2", principal).describe_route_tables(RouteTableIds=ids)

@@ -18,6 +18,7 @@ from tools.lab.emulator import (
     alternative_responses,
     cloudformation,
     ec2_corrections,
+    ec2_limits,
     function_url,
     moto_services,
     route_tables,
@@ -35,6 +36,7 @@ from tools.lab.emulator.role_policies import authorize, authorize_key_use
 from tools.lab.emulator.s3 import FakeS3
 from tools.lab.emulator.scheduler import Scheduler
 from tools.lab.emulator.server import Server
+from tools.lab.emulator.shared_vpcs import SharedVpcs
 from tools.lab.emulator.stack import Stack
 from tools.lab.emulator.systems_manager import FakeSystemsManager
 from tools.lab.emulator.translate import translate
@@ -99,6 +101,7 @@ class AwsEmulator:
         self.faults = FaultSwitch()
         self.assumptions = Assumptions()
         self.s3, self.ssm = FakeS3(self.account_id), FakeSystemsManager()
+        self.shared_vpcs = SharedVpcs(self.account_id, self.region)
         self.latencies, self._associations = latencies, itertools.count()
         self._url_subscribers: list[Callable[[bytes], None]] = []
         self.scheduler = Scheduler()
@@ -141,9 +144,9 @@ class AwsEmulator:
             raise RuntimeError("only one emulator can run per process: moto's state is global")
         moto_services.reset()
         ec2_corrections.install(self)
-        route_tables.install(
-            self.on_route_changed, lambda: self.describe_lag_seconds, self._is_vpc_participant
-        )
+        ec2_limits.install()
+        route_tables.install(self.on_route_changed, lambda: self.describe_lag_seconds)
+        self.shared_vpcs.install()
         self._server = Server(*self._address, self._dispatch, self.journal, self.faults)
         self.endpoint_url = self._server.url
         self._server.start()
@@ -180,7 +183,7 @@ class AwsEmulator:
         for client in self._clients.values():
             client.close()
         ec2_corrections.install(None)
-        route_tables.install(lambda *_: None, lambda: 0.0, lambda: False)
+        route_tables.install(lambda *_: None, lambda: 0.0)
         self.journal.close()
         self._function_log.close()
         AwsEmulator._running = False
@@ -373,18 +376,15 @@ class AwsEmulator:
             501,
         )
 
-    def _is_vpc_participant(self) -> bool:
-        """Return True if the route tables belong to an account other than the current caller's.
-
-        A stack with a `RouteTablesRole` is in a shared VPC. The lab acts as the VPC's owner, and
-        the arbiter counts as having assumed that role, so only the operator is a participant.
-        """
-        is_operator = moto_services.current_principal() == "operator"
-        return is_operator and bool(self.stack.outputs.get("RouteTablesRole"))
-
     def _handle_sts(self, request: Request) -> Reply:
-        """Handle GetCallerIdentity, from which Terraform learns the account's ID."""
+        """Handle AssumeRole, and GetCallerIdentity, from which Terraform learns the account."""
         operation = request.operation
+        if operation == "AssumeRole":
+            caller = self.context.function_roles.get(
+                request.headers.get("x-amz-security-token", "")
+            )
+            permitted = self.stack.outputs.get("RouteTablesRole", "")
+            return self.shared_vpcs.assume_role(request, caller or "", permitted)
         if operation != "GetCallerIdentity":
             message = f"sts:{operation} is not supported by the emulator"
             raise WireError("NotImplemented", message, 501)
@@ -398,6 +398,8 @@ class AwsEmulator:
 
     def _handle_ec2(self, request: Request) -> Reply:
         authorize(request, self.context, self.sessions.get(request.principal))
+        self.shared_vpcs.authorize(request)
+        ec2_limits.check_request(request)
         time.sleep(self._next_latency_seconds(request))
         if reply := self.power.handle_request(request):
             return reply

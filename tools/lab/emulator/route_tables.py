@@ -12,7 +12,6 @@ from collections.abc import Callable
 from typing import Any
 
 from moto.ec2.exceptions import EC2ClientError, RouteAlreadyExistsError
-from moto.ec2.models.core import TaggedEC2Resource
 from moto.ec2.models.route_tables import Route, RouteBackend, RouteTable
 from moto.ec2.responses.route_tables import RouteTables
 from moto.ec2.utils import generate_route_id
@@ -39,17 +38,12 @@ _original_handlers = {
 }
 
 
-def install(
-    listener: RouteListener, lag_seconds: Callable[[], float], is_participant: Callable[[], bool]
-) -> None:
+def install(listener: RouteListener, lag_seconds: Callable[[], float]) -> None:
     """Apply the patches.
 
     Args:
         listener: Called for each changed route, while the EC2 lock is held.
         lag_seconds: Returns how far EC2's Describe calls lag behind the actual state.
-        is_participant: Returns True if the caller is a participant in a shared VPC. AWS does not
-            share the owner's tags with participants, in responses or in filters (VPC User Guide,
-            "Responsibilities and permissions for owners and participants").
     """
     # This state is global because the patched classes are global.
     global _listener, _lag
@@ -63,7 +57,6 @@ def install(
     route.state, route.instance_id = property(_get_state), property(_get_instance_id)
     table: Any = RouteTable
     table.routes = property(_get_lagged_routes)
-    table.get_tags = lambda self: [] if is_participant() else TaggedEC2Resource.get_tags(self)
     for name, original in _original_handlers.items():
         setattr(RouteTables, name, _with_dry_run(original))
 

@@ -12,6 +12,12 @@ from xml.sax.saxutils import escape
 from tools.lab.emulator.wire import Reply, Request, WireError
 
 _MAX_EXPIRY_SECONDS = 7 * 86_400
+_LAGGING_OPERATIONS = (
+    "GetBucketLifecycleConfiguration",
+    "PutBucketLifecycleConfiguration",
+    "PutObject",
+)
+"""The first call of each of these operations for a new bucket fails with `NoSuchBucket`."""
 
 
 @dataclasses.dataclass
@@ -31,6 +37,8 @@ class FakeS3:
         self._account_id = account_id
         self.buckets: dict[str, Bucket] = {}
         self.clock_offset_seconds = 0.0
+        self._lagging: dict[str, set[str]] = {}
+        """The operations that do not know each new bucket yet. S3 is eventually consistent."""
 
     def handle_request(self, request: Request) -> Reply:
         """Handle an S3 request.
@@ -43,7 +51,9 @@ class FakeS3:
         bucket = self.buckets.get(name)
         if request.operation == "CreateBucket":
             return self._create(name, request)
-        if bucket is None:
+        is_lagging = request.operation in self._lagging.get(name, ())
+        self._lagging.get(name, set()).discard(request.operation)
+        if bucket is None or is_lagging:
             raise WireError("NoSuchBucket", "The specified bucket does not exist", 404)
         if request.headers.get("x-amz-expected-bucket-owner", bucket.owner) != bucket.owner:
             raise WireError("AccessDenied", "Access Denied", 403)
@@ -75,6 +85,7 @@ class FakeS3:
             for tag in configuration.iterfind("{*}Tags/{*}Tag")
         }
         self.buckets[name] = Bucket(self._account_id, tags=tags)
+        self._lagging[name] = set(_LAGGING_OPERATIONS)
         return Reply(200, {}, b"")
 
     def _has_expired(self, query: dict[str, str]) -> bool:
