@@ -55,7 +55,7 @@ def test_default_output_shows_the_effect_on_clients_without_internal_terms(tmp_p
     assert re.search("(?s)loses power.*Clients get no response.*moves to.*are served by", output)
     assert [term for term in INTERNAL_TERMS if re.search(term, output)] == []
     assert "\033[" not in output, "colors are only for terminals"
-    assert values["planned-stop"]["rule"] == "resource-stopped"
+    assert values["planned-stop"]["rule"] in ("resource-stopped", "witness")
     assert values["power-loss"]["rule"] == "active-node-silent"
     assert values["power-loss"]["downtime_seconds"] > 0
     assert values["planned-stop"]["term"] < values["power-loss"]["term"]

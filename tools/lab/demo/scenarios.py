@@ -175,12 +175,12 @@ class Demo:
         self.expect_eventually(self._is_status_healthy, "the arbiter reports a healthy cluster")
         self.expect(self.world.holder() == active, f"{active} has the IP")
 
-    def expect_one_move(self, expected_rule: str) -> None:
-        """Measure, and expect that the IP moved once, to the standby node, for this reason."""
+    def expect_one_move(self, *reasons: str) -> None:
+        """Measure, and expect one move of the IP, to the standby node, for one of these reasons."""
         self.measure()
         count, rule = self.result.values["moves"], self.result.values["rule"]
         self.expect(count == 1, f"one move, not {count}")
-        self.expect(rule == expected_rule, f"the reason {expected_rule}, not {rule}")
+        self.expect(rule in reasons, f"the reason {' or '.join(reasons)}, not {rule}")
         self.expect(self.world.holder() == self.standby, f"the IP moves to {self.standby}")
 
     @contextlib.contextmanager
@@ -274,7 +274,8 @@ def _stop_active_node(demo: Demo) -> None:
     thread.start()
     demo.expect_takeover()
     thread.join()
-    demo.expect_one_move("resource-stopped")
+    # Both nodes report the move, and the reason depends on which report arrives first.
+    demo.expect_one_move("resource-stopped", "witness")
     demo.expect(demo.result.values["unassigned_seconds"] == 0, "the IP is never disassociated")
     calls = demo.count_aws_calls()
     demo.expect(calls["AssociateAddress"] == 1, f"one EC2 call, not {calls}")
