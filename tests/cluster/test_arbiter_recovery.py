@@ -48,7 +48,7 @@ def read_table(cluster: Cluster) -> list[Any]:
 
 def replace_items(cluster: Cluster, items: list[Any]) -> None:
     """Replace the table's items. No item that has a replacement is missing in between."""
-    dynamodb, table = cluster.aws.client("dynamodb"), cluster.aws.outputs["TableName"]
+    dynamodb, table = cluster.aws.client("dynamodb", "seeder"), cluster.aws.outputs["TableName"]
     kept = [(item["pk"], item["sk"]) for item in items]
     for item in read_table(cluster):
         if (item["pk"], item["sk"]) not in kept:

@@ -104,7 +104,7 @@ def test_failover_works_without_access_to_key_but_its_email_fails(
     cluster.send(cluster.stands_by("n2"))
     aws.invoke("Reconciler", {})
     role = aws.stack.resources["ArbiterRole"].attributes["Arn"]
-    (policy,) = aws.context.policies[role]
+    (policy,) = (each for each in aws.context.policies[role] if KEY in str(each))
     statements = [s for s in policy["PolicyDocument"]["Statement"] if s["Resource"] != KEY]
     monkeypatch.setitem(policy["PolicyDocument"], "Statement", statements)
     since = aws.journal.now()

@@ -25,6 +25,7 @@ def scp(aws: AwsEmulator) -> Any:
     text = (ROOT / "examples/service-control-policy.json").read_text()
     text = text.replace("OPERATOR_ROLE_ARN", OPERATOR).replace("DEPLOYMENT_ROLE_ARN", DEPLOYER)
     text = text.replace("READ_ONLY_ROLE_ARN", READER)
+    text = text.replace("ARBITER_ROLE_ARN", aws.stack.resources["ArbiterRole"].attributes["Arn"])
     return json.loads(text.replace("STACK_NAME", aws.context.name))
 
 
@@ -37,14 +38,20 @@ def build_request(
 
 
 def list_trigger_changes(aws: AwsEmulator, role: str) -> list[Request]:
-    """Return the requests that can make an AWS service, which no SCP binds, send forged input."""
+    """Return the requests that remove a Deny, or make an AWS service send forged input."""
     return [
         build_request(aws, role, action, rule)
         for action in ("events:PutRule", "events:PutTargets")
         for rule in ("ArbitrationNodeReport", "ArbitrationInstanceState")
     ] + [
-        build_request(aws, role, "lambda:AddPermission", function)
-        for function in ("Arbitration", "Api")
+        build_request(aws, role, action, resource)
+        for action, resource in (
+            ("lambda:AddPermission", "Arbitration"),
+            ("lambda:AddPermission", "Api"),
+            ("lambda:RemovePermission", "Arbitration"),
+            ("dynamodb:DeleteResourcePolicy", "Table"),
+            ("dynamodb:PutResourcePolicy", "Table"),
+        )
     ]
 
 
@@ -61,6 +68,7 @@ def test_scp_denies_attacks_that_full_permissions_would_allow(aws: AwsEmulator, 
     attacks.append(build_request(aws, OTHER, INVOKE_URL, "Arbitration"))
     attacks += [replace(attack, resource=f"{attack.resource}:$LATEST") for attack in attacks]
     attacks += list_trigger_changes(aws, OPERATOR)
+    attacks += [build_request(aws, OTHER, f"dynamodb:{v}Item", "Table") for v in ("Put", "Update")]
     checks = [([ALLOW_ALL], replace(a, scp=policy)) for policy in (None, scp) for a in attacks]
     assert evaluate(checks) == ["Allowed"] * len(attacks) + ["ExplicitlyDenied"] * len(attacks)
 
@@ -72,6 +80,7 @@ def test_scp_allows_nodes_operators_deployments_and_rules(aws: AwsEmulator, scp:
     )
     signed = {**INSTANCE, "lambda:FunctionUrlAuthType": "AWS_IAM"}
     via_url = {**INSTANCE, VIA_URL: "true"}
+    arbiter = aws.stack.resources["ArbiterRole"].attributes["Arn"]
     unrelated = f"arn:aws:lambda:{aws.region}:{ACCOUNT}:function:{aws.context.name}-other-Worker-1"
     checks = [
         (node, build_request(aws, OTHER, INVOKE_URL, "Arbitration", **signed)),
@@ -84,13 +93,15 @@ def test_scp_allows_nodes_operators_deployments_and_rules(aws: AwsEmulator, scp:
         (reader, build_request(aws, READER, INVOKE, "ReadOnlyApi")),
         *(([ALLOW_ALL], request) for request in list_trigger_changes(aws, DEPLOYER)),
         ([ALLOW_ALL], Request(INVOKE, unrelated)),
+        ([ALLOW_ALL], build_request(aws, arbiter, "dynamodb:UpdateItem", "Table")),
+        ([ALLOW_ALL], build_request(aws, OPERATOR, "dynamodb:DeleteItem", "Table")),
     ]
     # The rules and the schedule must invoke as a service principal. The SCP would deny a role.
     # AWS never applies an SCP to a service, but the evaluator does, so the SCP exempts services.
     as_service = {"aws:PrincipalIsAWSService": "true"}
     for name in ("Arbitration", "Reconciler"):
         function = aws.functions.get(name)
-        (service,) = {principal for principal, _rule in function.permissions}
+        (service,) = {s["Principal"]["Service"] for s in function.policy if s["Effect"] == "Allow"}
         statement = {**ALLOW_ALL["Statement"], "Principal": {"Service": service}}
         policy = {**ALLOW_ALL, "Statement": statement}
         checks.append(([], Request(INVOKE, function.spec.arn, as_service, service, policy)))

@@ -35,7 +35,7 @@ def fleet(
     cluster: Cluster, names: list[str], changes: Mapping[str, Callable[[Item], None]] | None = None
 ) -> Iterator[None]:
     """Build copies of this cluster for the reconciler; `changes` make some of them unhealthy."""
-    client = cluster.aws.client("dynamodb", "lab")
+    client = cluster.aws.client("dynamodb", "seeder")
     store = DynamoDbFleetStore(client, cluster.table_name)
     original_ids, healthy_item = store.list_cluster_ids(), cluster.item()
     items = []

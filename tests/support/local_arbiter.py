@@ -95,7 +95,9 @@ class HealthyClusterItems:
         offset_ms = now_ms - self.at_ms
         text = re.sub(r"\b1[0-9]{12}\b", lambda match: str(int(match[0]) + offset_ms), text)
         for item in json.loads(text):
-            cluster.aws.client("dynamodb", "lab").put_item(TableName=cluster.table_name, Item=item)
+            cluster.aws.client("dynamodb", "seeder").put_item(
+                TableName=cluster.table_name, Item=item
+            )
         cluster.seqs.update(self.seqs)
 
 
@@ -184,7 +186,7 @@ class LocalArbiter:
         if self.memory_store:
             self.memory_store.set_report_time(cluster.id, instance_id, self.now_ms)
             return
-        table = cluster.aws.client("dynamodb", "lab")
+        table = cluster.aws.client("dynamodb", "seeder")
         with suppress(table.exceptions.ConditionalCheckFailedException):
             table.update_item(
                 TableName=cluster.table_name,

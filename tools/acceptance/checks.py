@@ -8,7 +8,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from tools.acceptance import addresses, deployment, failovers, monitoring, permissions
+from tools.acceptance import (
+    addresses,
+    deployment,
+    failovers,
+    monitoring,
+    permissions,
+    resource_policies,
+)
 from tools.acceptance.run import Run
 
 
@@ -49,6 +56,30 @@ CHECKS = (
         "A node may send its own report",
         permissions.check_own_report,
         needs="cluster_stack",
+    ),
+    Check(
+        "function_from_rule",
+        "The stack's rule may invoke the arbitration function",
+        resource_policies.check_function_from_rule,
+        needs="cluster_stack",
+    ),
+    Check(
+        "function_from_administrator",
+        "An administrator may not invoke the arbitration function",
+        resource_policies.check_function_from_administrator,
+        needs="arbiter_stack",
+    ),
+    Check(
+        "table_from_arbiter",
+        "The arbiter may write to its table",
+        resource_policies.check_table_from_arbiter,
+        needs="arbiter_stack",
+    ),
+    Check(
+        "table_from_administrator",
+        "An administrator may delete an item of that table, but not write one",
+        resource_policies.check_table_from_administrator,
+        needs="arbiter_stack",
     ),
     Check(
         "dual_stack",

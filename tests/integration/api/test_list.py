@@ -81,7 +81,7 @@ def test_missing_or_malformed_cluster_is_listed_as_at_risk_with_the_reason(
     mutations = {"b": remove_nodes, "c": corrupt_timestamp}
     with fleet(healthy_cluster, ["a", "b", "c"], mutations):
         store = DynamoDbFleetStore(
-            healthy_cluster.aws.client("dynamodb", "lab"), healthy_cluster.table_name
+            healthy_cluster.aws.client("dynamodb", "seeder"), healthy_cluster.table_name
         )
         store.save_cluster_ids(frozenset({"a", "b", "c", "d"}))
         response = list_clusters(healthy_cluster)

@@ -128,7 +128,12 @@ def test_duplicate_of_an_eventbridge_report_also_gets_the_state(cluster: Cluster
 
 
 @pytest.mark.parametrize("principal", ["n1", "operator"])
-def test_report_is_rejected_if_the_caller_is_not_the_node(cluster: Cluster, principal: str) -> None:
+def test_report_is_rejected_if_the_caller_is_not_the_node(
+    cluster: Cluster, principal: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The function does not rely on its resource policy, which some regions lack."""
+    function = cluster.aws.functions.get("Arbitration")
+    monkeypatch.setattr(function, "policy", [s for s in function.policy if s["Effect"] == "Allow"])
     cluster.settle_on_n1()
     before = cluster.table()
     forged = cluster.claims("n2", for_ms=60_000)

@@ -48,7 +48,7 @@ def test_second_call_succeeds_when_the_node_clock_is_an_hour_off(
         function_url=aws.outputs["FunctionUrl"],
         endpoint_url=aws.endpoint_url,
     )
-    credentials = Credentials(*aws.credentials("node"))
+    credentials = Credentials(*aws.credentials("n1"))
     provider = SimpleNamespace(current=lambda: credentials)
     # Only the signature matters here, so the arbiter's function does not need to run.
     monkeypatch.setattr(function_url, "handle_request", lambda *_: Reply(200, {}, b"{}"))

@@ -51,7 +51,7 @@ class Subject:
 
 
 def in_dynamodb(aws: AwsEmulator) -> Subject:
-    access_key, secret = aws.credentials("contract")
+    access_key, secret = aws.credentials("seeder")
     client: Any = boto3.client(
         "dynamodb",
         region_name=aws.region,
@@ -84,7 +84,7 @@ def in_dynamodb(aws: AwsEmulator) -> Subject:
                 meanwhile()
 
         client.meta.events.register("before-send.dynamodb.UpdateItem", before_send)
-        aws.faults.set("lost_reply", principal="contract", operation="UpdateItem", times=1)
+        aws.faults.set("lost_reply", principal="seeder", operation="UpdateItem", times=1)
         outcome = write()
         assert len(sent) > 1, "the client did not retry the write"
         return outcome

@@ -261,10 +261,15 @@ class EmulatedAccount:
             response = self.aws.client("cloudwatch").get_dashboard(**request)
             return {"DashboardBody": response["DashboardBody"]}
         (query,) = request["MetricDataQueries"]
-        search = _SEARCH.fullmatch(query["Expression"])
-        assert search
         period = request["StartTime"].timestamp(), request["EndTime"].timestamp()
-        metric = Metric.of(search[1], search[2], Cluster=CLUSTER)
+        if "MetricStat" in query:
+            given = query["MetricStat"]["Metric"]
+            dimensions = {each["Name"]: each["Value"] for each in given["Dimensions"]}
+            metric = Metric.of(given["Namespace"], given["MetricName"], **dimensions)
+        else:
+            search = _SEARCH.fullmatch(query["Expression"])
+            assert search
+            metric = Metric.of(search[1], search[2], Cluster=CLUSTER)
         (total,) = self.aws.metrics.values(metric, "Sum", [period], time.time())
         return {"MetricDataResults": [] if total is None else [{"Values": [total]}]}
 

@@ -90,7 +90,33 @@ def lose_metrics(account: EmulatedAccount) -> Any:
     return patch.object(account.aws.metrics, "values", find_nothing)
 
 
+def change_function_policy(effect: str, account: EmulatedAccount) -> Any:
+    """Keep only the statements with this effect."""
+    function = account.aws.functions.get("Arbitration")
+    return patch.object(function, "policy", [s for s in function.policy if s["Effect"] == effect])
+
+
+@contextlib.contextmanager
+def block_rules(account: EmulatedAccount) -> Iterator[None]:
+    # The preceding check has already sent the same event.
+    with change_function_policy("Deny", account), lose_metrics(account):
+        yield
+
+
+def change_table_policy(account: EmulatedAccount, *statements: object) -> Any:
+    policies = account.aws.context.table_policies
+    return patch.dict(policies, dict.fromkeys(policies, statements))
+
+
+DENY_WRITES = {"Effect": "Deny", "Action": "dynamodb:UpdateItem", "Resource": "*"}
+RESOURCE_POLICY_FAULTS: dict[str, Fault] = {
+    "function_from_rule": block_rules,
+    "function_from_administrator": partial(change_function_policy, "Allow"),
+    "table_from_arbiter": lambda account: change_table_policy(account, DENY_WRITES),
+    "table_from_administrator": change_table_policy,
+}
 FAULTS: dict[str, Fault] = {
+    **RESOURCE_POLICY_FAULTS,
     "arbiter_stack": partial(fail_stack, ""),
     "cluster_stack": partial(fail_stack, "-cluster"),
     "boot": partial(turn_off, "is_user_data_working"),
@@ -148,6 +174,19 @@ def list_expected_statuses(checks: Sequence[Check], failing: Sequence[str]) -> d
 
 def test_each_check_has_a_fault() -> None:
     assert FAULTS.keys() == {check.id for check in CHECKS}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_faulty", [False, True], ids=["enforced", "faulty"])
+def test_failed_check_of_a_resource_policy_names_the_parameter(account, capsys, is_faulty):
+    tested = [c for c in CHECKS if c.id in RESOURCE_POLICY_FAULTS and c.needs == "arbiter_stack"]
+    checks = [CHECKS[0], *(add_fault(check, account) if is_faulty else check for check in tested)]
+    run_acceptance_test(account.run, checks)
+    output = capsys.readouterr().out
+    failing = [check.id for check in tested if is_faulty]
+    assert parse_statuses(output) == list_expected_statuses(checks, failing), output
+    sections = re.findall(r"(?m)^failed .*\n(?: .*\n)+", output)
+    assert ["EnableResourcePolicies" in section for section in sections] == [True] * len(failing)
 
 
 @pytest.mark.nightly

@@ -158,7 +158,7 @@ def test_expired_event_is_not_retried(
 def test_delivery_fails_if_rule_lacks_permission(
     aws: AwsEmulator, source: str, invocations: list[Invocation], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(aws.functions.get("Listener"), "permissions", [])
+    monkeypatch.setattr(aws.functions.get("Listener"), "policy", [])
     bus, rule = aws.stack.resources["ListenerReports"].ref.split("|")
     put_event(aws, source, {"n": 1})
     eventually(

@@ -32,6 +32,7 @@ from tools.lab.emulator.functions import Functions
 from tools.lab.emulator.journal import Journal, Move, Reroute
 from tools.lab.emulator.metrics import Metric, Metrics
 from tools.lab.emulator.power import PowerControl
+from tools.lab.emulator.resource_policies import authorize_invocation, authorize_table_access
 from tools.lab.emulator.role_policies import authorize, authorize_key_use
 from tools.lab.emulator.s3 import FakeS3
 from tools.lab.emulator.scheduler import Scheduler
@@ -232,7 +233,7 @@ class AwsEmulator:
         return f"arn:aws:iam::{self.account_id}:user/{principal}"
 
     def invoke(self, name: str, payload: Any) -> Invocation:
-        """Invoke a function synchronously by its logical ID, name or ARN."""
+        """Invoke a function synchronously by its logical ID, name or ARN, despite any policy."""
         return self.functions.invoke(name, json.dumps(payload).encode())
 
     def subscribe_to_invocations(self, callback: Callable[[Invocation], None]) -> None:
@@ -342,10 +343,18 @@ class AwsEmulator:
             message = "The security token included in the request is invalid."
             raise WireError("UnrecognizedClientException", message, 403)
 
+    def _authorize(self, request: Request) -> None:
+        """Raise `WireError` if the node policy or a resource policy does not allow a request."""
+        if session := self.sessions.get(request.principal):
+            alternative_responses.authorize_node(self.assumptions, request)
+        if request.service == "lambda":
+            authorize_invocation(request, self.context, session)
+        if request.service == "dynamodb":
+            authorize_table_access(request, self.context, session)
+
     def _dispatch(self, request: Request) -> Reply:
         self._authenticate(request)
-        if request.principal in self.sessions:
-            alternative_responses.authorize_node(self.assumptions, request)
+        self._authorize(request)
         if request.operation == function_url.OPERATION:
             for callback in self._url_subscribers:
                 callback(request.body)

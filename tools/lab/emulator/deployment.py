@@ -47,6 +47,8 @@ class StackContext:
     """Maps each function name to the ARN of its role."""
     policies: dict[str, list[Any]] = dataclasses.field(default_factory=dict)
     """Maps each role ARN to its inline policies."""
+    table_policies: dict[str, list[Any]] = dataclasses.field(default_factory=dict)
+    """Maps each table's name to the statements of its resource policy."""
     role_names: dict[str, str] = dataclasses.field(default_factory=dict)
     """Maps each instance profile's ARN and each instance's ID to the name of its role."""
 
@@ -62,13 +64,15 @@ class StackContext:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ResourceRequest:
-    """A request to create or update one resource."""
+    """A request to create, update or delete one resource."""
 
     locate_code: Callable[[Mapping[str, Any]], tuple[Path, tuple[Path, ...]]]
     context: StackContext
     logical_id: str
     type: str
     properties: dict[str, Any]
+    former: Mapping[str, Any] = dataclasses.field(default_factory=dict)
+    """The properties before an update."""
 
     def name(self, property_name: str) -> str:
         """Return the name set in `property_name`, or a generated name if it is not set."""

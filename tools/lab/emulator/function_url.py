@@ -1,7 +1,7 @@
 """Lambda function URLs, which turn a signed HTTP request into a synchronous invocation.
 
-Events use payload format 2.0 and identify the signer, but IAM policies are not evaluated. The
-emulator has a single host name, so only one function can have a URL.
+Events use payload format 2.0 and identify the signer. The emulator has a single host name, so only
+one function can have a URL.
 
 https://docs.aws.amazon.com/lambda/latest/dg/urls-invocation.html
 """

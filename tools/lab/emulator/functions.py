@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from tools.lab.emulator.pool import Function
 from tools.lab.emulator.scheduler import Scheduler
+from tools.lab.emulator.statements import SOURCE_ARN, list_effects
 from tools.lab.emulator.wire import Reply, Request, WireError
 
 if TYPE_CHECKING:
@@ -73,8 +74,9 @@ class Functions:
         function = next((f for f in self.by_name.values() if f.spec.arn == arn), None)
         if function is None:
             return "RESOURCE_NOT_FOUND"
-        allowed = {(principal, source_arn), (principal, "")} & set(function.permissions)
-        return None if allowed else "NO_PERMISSIONS"
+        statements, keys = function.list_statements(principal), {SOURCE_ARN: source_arn}
+        effects = list_effects(statements, "lambda:InvokeFunction", arn, keys)
+        return None if effects == {"Allow"} else "NO_PERMISSIONS"
 
     def invoke(self, name: str, payload: bytes, *, is_async: bool = False) -> Invocation:
         """Invoke a function, and wait for the result. `is_async` marks an event from the queue.
@@ -122,7 +124,7 @@ class Functions:
             function.kill()
 
     def handle_request(self, request: Request) -> Reply:
-        """Handle Invoke and GetFunctionConfiguration.
+        """Handle Invoke, InvokeAsync and GetFunctionConfiguration.
 
         As on AWS, Invoke returns HTTP 200 even if the function fails, and flags that in a header.
 
@@ -132,6 +134,9 @@ class Functions:
         """
         if request.operation == "GetFunctionConfiguration":
             return _describe_configuration(self.get(request.resource).spec)
+        if request.operation == "InvokeAsync":
+            self.invoke_async(request.resource, request.body)
+            return Reply(202, {}, b"")
         if request.operation != "Invoke":
             raise WireError(
                 "NotImplemented",

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import os
 import threading
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from tools.lab.emulator.runtime import Environment, FunctionSpec, Invocation
 from tools.lab.emulator.wire import WireError
@@ -36,8 +36,8 @@ class Function:
     def __init__(self, spec: FunctionSpec, variables: Mapping[str, str]) -> None:
         self.spec = spec
         self.async_policy = AsyncPolicy()
-        self.permissions: list[tuple[str, str]] = []
-        """The principal and source ARN of each AWS::Lambda::Permission."""
+        self.policy: list[Any] = []
+        """The statements of the function's resource policy."""
         self._variables = variables
         self._lock = threading.Condition()
         self._idle: list[Environment] = []
@@ -45,6 +45,10 @@ class Function:
         self._starting = 0
         self._waiting_callers = 0
         self._closed = False
+
+    def list_statements(self, service: str = "") -> list[Any]:
+        """Return the statements for an AWS service, or by default for an IAM principal."""
+        return [each for each in self.policy if each["Principal"] in ("*", {"Service": service})]
 
     def invoke(self, payload: bytes, *, is_async: bool = False) -> Invocation:
         """Run one invocation in an idle environment, or in a new one.

@@ -1,15 +1,14 @@
 """Evaluation of the IAM policies of the functions' and the nodes' roles.
 
-Every EC2 call of a node is evaluated. Of a function's calls, only moves of Elastic IPs and messages
-to encrypted topics are. AWS does not document which resources EC2 authorizes for each form of
-`AssociateAddress`, so `Assumptions` configures that.
+Every EC2 call of a node is evaluated. Of a function's calls, moves of Elastic IPs and messages to
+encrypted topics are evaluated here, and calls to DynamoDB in `resource_policies`. AWS does not
+document which resources EC2 authorizes for each form of `AssociateAddress`, so `Assumptions`
+configures that.
 """
 
 from __future__ import annotations
 
 import json
-import re
-from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qsl
 
@@ -19,6 +18,14 @@ from moto.iam.models import iam_backends
 from moto.sns.models import sns_backends
 
 from tools.lab.emulator import moto_services
+from tools.lab.emulator.statements import (
+    SOURCE_INSTANCE,
+    TAG_PREFIXES,
+    USER_AGENT,
+    VIA_SERVICE,
+    as_list,
+    list_effects,
+)
 from tools.lab.emulator.wire import WireError
 
 if TYPE_CHECKING:
@@ -28,11 +35,7 @@ if TYPE_CHECKING:
     from tools.lab.emulator.deployment import StackContext
     from tools.lab.emulator.wire import Request
 
-_TAG_PREFIXES = ("aws:ResourceTag/", "ec2:ResourceTag/")
-_VIA_SERVICE, _SOURCE_INSTANCE = "kms:ViaService", "ec2:SourceInstanceARN"
-_USER_AGENT = "aws:UserAgent"
 _ADDRESS_OPERATIONS = ("AssociateAddress", "DisassociateAddress")
-_VARIABLE = re.compile(r"\$\{([^}]+)\}")
 
 
 def authorize(request: Request, context: StackContext, session: str | None) -> None:
@@ -47,17 +50,17 @@ def authorize(request: Request, context: StackContext, session: str | None) -> N
         WireError: `UnauthorizedOperation`.
     """
     agent = request.headers.get("user-agent")
-    caller_keys = {_USER_AGENT: agent} if agent else {}
+    caller_keys = {USER_AGENT: agent} if agent else {}
     if session:
         name, _, instance_id = session.partition("/")
-        statements = _list_statements(context, f"arn:aws:iam::{context.account_id}:role/{name}")
+        statements = list_statements(context, f"arn:aws:iam::{context.account_id}:role/{name}")
         if context.assumptions.credentials_identify_instance:
-            caller_keys[_SOURCE_INSTANCE] = context.arn("ec2", f"instance/{instance_id}")
+            caller_keys[SOURCE_INSTANCE] = context.arn("ec2", f"instance/{instance_id}")
     else:
         role = context.function_roles.get(request.headers.get("x-amz-security-token", ""))
         if role is None or request.operation not in _ADDRESS_OPERATIONS:
             return
-        statements = _list_statements(context, role)
+        statements = list_statements(context, role)
     for arn, tag_keys in _describe_resources(request, context, is_node=bool(session)).items():
         if not _is_allowed(statements, f"ec2:{request.operation}", arn, tag_keys | caller_keys):
             message = (
@@ -80,13 +83,13 @@ def authorize_key_use(request: Request, context: StackContext) -> None:
     topic = sns_backends[context.account_id][context.region].topics.get(arn)
     if topic is None or not (key := topic.kms_master_key_id):
         return
-    via_sns = {_VIA_SERVICE: f"sns.{context.region}.amazonaws.com"}
+    via_sns = {VIA_SERVICE: f"sns.{context.region}.amazonaws.com"}
     for action in ("kms:GenerateDataKey", "kms:Decrypt"):
-        if not _is_allowed(_list_statements(context, role), action, key, via_sns):
+        if not _is_allowed(list_statements(context, role), action, key, via_sns):
             raise WireError("KMSAccessDenied", f"{role} is not authorized to perform: {action}")
 
 
-def _list_statements(context: StackContext, role_arn: str) -> list[Any]:
+def list_statements(context: StackContext, role_arn: str) -> list[Any]:
     """Return a role's statements, whether a stack or the IAM API created the role."""
     documents = [policy["PolicyDocument"] for policy in context.policies.get(role_arn, ())]
     with moto_services.get_lock("iam"):
@@ -99,7 +102,7 @@ def _list_statements(context: StackContext, role_arn: str) -> list[Any]:
                     for version in policy.versions
                     if version.is_default
                 ]
-    return [each for document in documents for each in _as_list(document["Statement"])]
+    return [each for document in documents for each in as_list(document["Statement"])]
 
 
 def _describe_resources(
@@ -124,7 +127,7 @@ def _describe_resources(
             context.arn("ec2", resource): {
                 prefix + tag["key"]: tag["value"]
                 for tag in backend.describe_tags({"resource-id": [resource.partition("/")[2]]})
-                for prefix in _TAG_PREFIXES
+                for prefix in TAG_PREFIXES
             }
             for resource in resources
         }
@@ -152,45 +155,4 @@ def _list_address_resources(
 
 
 def _is_allowed(statements: Sequence[Any], action: str, arn: str, keys: Mapping[str, str]) -> bool:
-    effects = {each["Effect"] for each in statements if _applies(each, action, arn, keys)}
-    return effects == {"Allow"}
-
-
-def _applies(statement: Mapping[str, Any], action: str, arn: str, keys: Mapping[str, str]) -> bool:
-    return (
-        any(fnmatchcase(action, pattern) for pattern in _as_list(statement["Action"]))
-        and any(fnmatchcase(arn, pattern) for pattern in _expand(statement["Resource"], keys))
-        and all(
-            _is_condition_met(operator, key, _expand(expected, keys), keys.get(key))
-            for operator, conditions in statement.get("Condition", {}).items()
-            for key, expected in conditions.items()
-        )
-    )
-
-
-def _is_condition_met(operator: str, key: str, expected: Sequence[str], value: str | None) -> bool:
-    if (operator, key) == ("StringNotLike", _USER_AGENT):
-        # As in IAM, a negated operator is met if the request lacks the key.
-        return value is None or not any(fnmatchcase(value, pattern) for pattern in expected)
-    if key.startswith(_TAG_PREFIXES) or key in (_VIA_SERVICE, _SOURCE_INSTANCE):
-        match operator:
-            case "Null":
-                return (value is None) == ("true" in expected)
-            case "StringEquals" | "ArnEquals":
-                return value in expected
-            case "StringEqualsIfExists":
-                return value is None or value in expected
-    raise WireError("NotImplemented", f"the emulator cannot evaluate {operator} of {key}", 501)
-
-
-def _expand(values: str | list[str], keys: Mapping[str, str]) -> list[str]:
-    """Substitute policy variables. As in IAM, a value with an unset variable matches nothing."""
-    return [
-        _VARIABLE.sub(lambda variable: keys[variable[1]], value)
-        for value in _as_list(values)
-        if keys.keys() >= set(_VARIABLE.findall(value))
-    ]
-
-
-def _as_list(value: Any) -> list[Any]:
-    return value if isinstance(value, list) else [value]
+    return list_effects(statements, action, arn, keys) == {"Allow"}

@@ -24,6 +24,7 @@ _SERVICE_NAMES = {"monitoring": "cloudwatch"}
 """Maps a signing name to the service name if the two differ."""
 _LAMBDA_ROUTES = (
     ("POST", re.compile(r"^/2015-03-31/functions/(?P<name>[^/]+)/invocations/?$"), "Invoke"),
+    ("POST", re.compile(r"^/2014-11-13/functions/(?P<name>[^/]+)/invoke-async/?$"), "InvokeAsync"),
     ("GET", re.compile(r"^/2015-03-31/functions/(?P<name>[^/]+)/configuration/?$"),
      "GetFunctionConfiguration"),
 )  # fmt: skip
