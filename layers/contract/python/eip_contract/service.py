@@ -89,6 +89,8 @@ class ServiceReport:
         is_unmanaged: An operator has told Pacemaker to leave the followed resource alone, so the
             other fields can be out of date. Like `is_disabled`, this field keeps its last value
             while Pacemaker is not running.
+        has_unlisted_resources: `resources` is incomplete, because the service has too many
+            resources, or one with an invalid name. The states in `instances` cover them all.
     """
 
     instances: Annotated[tuple[Annotated[ServiceInstance, DROP], ...], _LIMIT] = ()
@@ -97,6 +99,7 @@ class ServiceReport:
     interrupted_for_ms: Counter = 0
     is_disabled: Annotated[bool, DROP] = False
     is_unmanaged: Annotated[bool, DROP] = False
+    has_unlisted_resources: Annotated[bool, DROP] = False
 
     def get_instance(self, node: str, followed_resource: str) -> ServiceInstance:
         """Return the state of the service on a member of the partition."""

@@ -37,6 +37,13 @@ such keys, so the policy checks this fixed key instead.
 DEFAULT_RESOURCE = "eip"
 """The followed resource of a floating IP whose tags name none."""
 
+MAX_TAGS = 50
+"""The most tags that EC2 allows on one resource. Keys that start with `aws:` do not count."""
+MAX_TAG_VALUE_LENGTH = 256
+"""The most characters that EC2 allows in a tag's value."""
+MAX_PRIVATE_IP_INDEX = 63
+"""The highest index that gets a private IP, so that a mistyped index cannot inflate the state."""
+
 _MAX_INTEGER_DIGITS = 6
 """The most digits in a numeric tag, which is more than any index needs."""
 

@@ -92,13 +92,15 @@ def test_red_health_is_a_health_failure() -> None:
 
 
 @pytest.mark.parametrize("name", ["n 2", "n'2", "ü", "n" * 65])
-def test_node_whose_name_no_report_can_carry_is_left_out(name: str) -> None:
+def test_node_whose_name_no_report_can_carry_is_left_out_and_named(name: str) -> None:
     root = load("healthy.n1")
     for element in root.iterfind('.//*[@name="n2"]'):
         element.set("name", name)
     cluster = parse_nodes(root, "n1")
-    assert (list(cluster.members), cluster.dc, cluster.lost) == (["n1"], None, frozenset())
-    with pytest.raises(ClusterError, match="too long or has unsupported characters"):
+    assert (list(cluster.members), cluster.dc, cluster.lost) == (["n1"], name, frozenset())
+    cause = "65 characters, but the limit is 64" if len(name) > 64 else "unsupported characters"
+    assert [cause in each for each in cluster.exceeded_limits] == [True]
+    with pytest.raises(ClusterError, match=cause):
         parse_nodes(root, name)
 
 
