@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
+from ipaddress import IPv4Network
 from itertools import count
 
 from eip_contract.ec2 import Ec2Object, list_private_ips
@@ -25,6 +27,7 @@ from eip_arbiter_cli.account import (
     Account,
     Change,
     PreconditionError,
+    format_instance,
     validate_tag,
 )
 from eip_arbiter_cli.addresses import (
@@ -38,6 +41,13 @@ from eip_arbiter_cli.private_ips import (
 
 RECOVER_IP_HINT = "See 'Recover a released Elastic IP' in docs/operations.md."
 """The remediation for an Elastic IP that the cluster has, but EC2 does not."""
+
+
+def _is_public_ipv4(destination: str) -> bool:
+    """Return True for a route destination that is more likely an Elastic IP than an overlay IP."""
+    with suppress(ValueError):
+        return IPv4Network(destination).is_global
+    return False
 
 
 @dataclass(frozen=True)
@@ -131,17 +141,47 @@ class AddressPlanner:
         # `source` is a route table ID for an overlay IP, and the address itself for an Elastic IP.
         for source, target in targets.items():
             if target not in node_interfaces:
-                location = target if source == address else f"{target} via {source}"
-                if instance_id := self.view.elastic_ips.get(address, {}).get("InstanceId"):
-                    location = f"{target} of {instance_id}"
+                has_node = not node_interfaces.isdisjoint(targets.values())
                 raise PreconditionError(
-                    f"{address} is in use on {location}, which this cluster does not use. If the "
-                    "instance is a node, add it with --node. Otherwise, detach the address first."
+                    self._explain_use(address, source, target, has_node=has_node)
                 )
         if len(set(targets.values())) > 1:
             routes = ", ".join(f"{table_id} to {target}" for table_id, target in targets.items())
-            message = f"{address} is routed to several nodes: {routes}. Fix the routes first."
-            raise PreconditionError(message)
+            problem = f"{address} is routed to several nodes: {routes}"
+            raise PreconditionError(f"{problem}. Point them all to the node that runs the service.")
+
+    def _explain_use(self, address: str, source: str, target: str, *, has_node: bool) -> str:
+        """Return why the cluster cannot use an address, with advice that keeps its clients served.
+
+        `target` receives the address's traffic from `source`, and is not one of `interfaces`.
+        `has_node` is True if another route of the address leads to a node.
+        """
+        for node in self.nodes:
+            if any(each["NetworkInterfaceId"] == target for each in node["NetworkInterfaces"]):
+                used = self.interfaces[node["InstanceId"]]["NetworkInterfaceId"]
+                return (
+                    f"{address} is on {target} of {format_instance(node)}, but the cluster's "
+                    f"floating IPs use {used}. A cluster can use only one network interface per "
+                    "node. Keep your resource agent for this IP, and run `join` without it."
+                )
+        location = target if source == address else f"{target} via {source}"
+        if instance_id := self.view.elastic_ips.get(address, {}).get("InstanceId"):
+            location = f"{target} of {instance_id}"
+        problem = (
+            f"{address} is in use on {location}, which this cluster does not use. If that is a "
+            "node, add it with --node."
+        )
+        if not has_node:
+            return (
+                f"{problem} Otherwise, choose another address, because this one might serve other "
+                "clients. `join` accepts only an address that is on a node or unused."
+            )
+        return (
+            f"{problem} A failover changes every route for exactly this address, so it would "
+            f"bypass a firewall or a gateway. To keep that path, first give {source} a route with "
+            "the same target for a wider range, whose other addresses are unused. Then delete the "
+            f"table's route for {address}, and run `join` without that table."
+        )
 
     def _plan_elastic_ip(self, ip: str, resource: str | None) -> list[Change]:
         """Check that the cluster can use an Elastic IP, and plan the IP's tags.
@@ -214,6 +254,12 @@ class AddressPlanner:
             if (declaration := read_route_declarations(table).get(destination))
         }
         selected = sorted({*table_ids, *declarations, *self.view.find_targets(destination)})
+        if not selected and _is_public_ipv4(destination):
+            raise PreconditionError(
+                f"{destination.partition('/')[0]} is not an Elastic IP in the stack's account and "
+                f"region ({control_plane.description}). A public IP that EC2 has assigned "
+                "automatically cannot move."
+            )
         if not selected:
             raise PreconditionError(
                 f"{destination.partition('/')[0]} is not an Elastic IP in the stack's region, and "

@@ -88,7 +88,8 @@ def _check_locations(account: Account, view: Ec2View, old: AddressStatus, new: s
         problem = f"{ip} is in use on {address.get('InstanceId') or actual[0]}"
         if ip == new:
             account.check_cluster(ip, get_tags(address).get(TAG_CLUSTER))
-            raise PreconditionError(f"{problem}. Disassociate it first, or use another IP.")
+            advice = "That instance or its clients might need it, so pass an unused Elastic IP."
+            raise PreconditionError(f"{problem}. {advice}")
         if holder and old["phase"] == "settled" and address.get("InstanceId") in account.members:
             raise PreconditionError(
                 f"{problem}, and not on the active node {old['active_node']}. End maintenance "
