@@ -33,8 +33,16 @@ _REJECTION_CODES = frozenset(
     }
 )
 """The error codes with which AWS services reject expired or invalid credentials."""
-_THROTTLING_CODES = frozenset({"Throttling", "TooManyRequestsError", "TooManyRequestsException"})
-"""The throttling errors of STS, AWS Sign-In and IAM Identity Center."""
+_THROTTLING_CODES = frozenset(
+    {
+        "RequestLimitExceeded",
+        "Throttling",
+        "ThrottlingException",
+        "TooManyRequestsError",
+        "TooManyRequestsException",
+    }
+)
+"""The throttling errors of EC2, IAM, Systems Manager, STS, AWS Sign-In and IAM Identity Center."""
 _REFRESH_MARGIN_SECONDS = 600
 """botocore stops using temporary credentials this long before they expire."""
 
@@ -129,7 +137,7 @@ class Session(boto3.Session):
         try:
             yield
         except Exception as error:
-            if isinstance(error, exceptions.NoRegionError) or _is_aws_failure(error):
+            if isinstance(error, exceptions.NoRegionError) or is_aws_failure(error):
                 raise
             details = str(error).strip().rstrip(".") or type(error).__name__
             raise CredentialsError(
@@ -194,10 +202,10 @@ def _follow_source_profiles(profiles: Mapping[str, Any], name: str) -> dict[str,
     return chain
 
 
-def _is_aws_failure(error: Exception) -> bool:
-    """Return True if AWS is unreachable or failing, in which case a new login would not help."""
+def is_aws_failure(error: Exception) -> bool:
+    """Return True if AWS is unreachable, failing or throttling, and has refused nothing."""
     if isinstance(error, exceptions.ClientError):
-        status = error.response["ResponseMetadata"]["HTTPStatusCode"]
+        status = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 0)
         is_throttled = error.response["Error"]["Code"] in _THROTTLING_CODES
         return is_throttled or status >= HTTPStatus.INTERNAL_SERVER_ERROR
     return isinstance(error, (exceptions.ConnectionError, exceptions.HTTPClientError))

@@ -11,7 +11,7 @@ from enum import IntEnum
 
 from botocore import exceptions
 
-from eip_arbiter_cli.credentials import CredentialsError
+from eip_arbiter_cli.credentials import CredentialsError, is_aws_failure
 from eip_arbiter_cli.debug_log import (
     redact,
 )
@@ -89,7 +89,12 @@ def translate_aws_errors(no_response_code: ExitCode = ExitCode.UNREACHABLE) -> I
         raise CommandError(message, ExitCode.USAGE) from error
     except exceptions.ProfileNotFound as error:
         raise CommandError(f"{error}. Run: aws configure list-profiles", ExitCode.USAGE) from error
-    except exceptions.ConfigParseError as error:
+    except (
+        exceptions.ConfigParseError,
+        exceptions.InvalidConfigError,
+        exceptions.InvalidDefaultsMode,
+        exceptions.InvalidRetryModeError,
+    ) as error:
         raise CommandError(str(error), ExitCode.USAGE) from error
     except exceptions.ClientError as error:
         raise _convert_client_error(error) from error
@@ -117,4 +122,11 @@ def _convert_client_error(error: exceptions.ClientError) -> CommandError:
             "The policy in ReadOnlyPolicyArn allows only list, status, history and doctor."
         )
         return AccessDeniedError(message, ExitCode.UNREACHABLE)
-    return AwsFailureError(f"AWS returned an error ({code}): {details}", ExitCode.UNREACHABLE)
+    if code == "UnauthorizedOperation":  # The stack's policies allow no call to EC2.
+        return AccessDeniedError(f"Access denied: {details}", ExitCode.UNREACHABLE)
+    # Whatever the reason, the arbiter is unavailable if it cannot be found or invoked.
+    if is_aws_failure(error) or error.operation_name in {"DescribeStacks", "Invoke"}:
+        return AwsFailureError(f"AWS returned an error ({code}): {details}", ExitCode.UNREACHABLE)
+    # Earlier calls of the command might have made changes, which the exit code REFUSED would deny.
+    message = f"AWS refused {error.operation_name} ({code}): {details}"
+    return CommandError(message, ExitCode.PROBLEMS)
