@@ -6,6 +6,7 @@ import json
 from typing import Any
 
 import pytest
+from eip_arbiter.api.normalization import NOTE_LIMITS
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -71,7 +72,7 @@ def nearly_valid_requests(draw: st.DrawFn) -> Any:
 
 REQUEST_FIELD_TYPES = {
     **dict.fromkeys(
-        ("action", "cluster", "resource", "target", "active_node", "request_id", "by", "reason"),
+        ("action", "cluster", "resource", "target", "active_node", "request_id"),
         str,
     ),
     **dict.fromkeys(("force", "dry_run"), bool),
@@ -100,9 +101,10 @@ def test_request_never_raises_or_changes_another_cluster(payloads: list[Any]) ->
             assert after == before, payload
             assert len(region.ec2.associations) == call_count
         elif payload["action"] in ("failover", "switchover"):
-            # An accepted request has only known fields of the expected types.
+            # An accepted request has only known fields of the expected types. Any note is accepted.
             assert all(
-                type(value) is REQUEST_FIELD_TYPES.get(name) for name, value in payload.items()
+                name in NOTE_LIMITS or type(value) is REQUEST_FIELD_TYPES.get(name)
+                for name, value in payload.items()
             ), payload
         for cluster_id in OF_CLUSTER:
             if not isinstance(payload, dict) or payload.get("cluster") != cluster_id:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import json
 import sys
 
@@ -22,6 +23,9 @@ def _print_json_error(outcome: str, message: str) -> None:
 
 def main() -> None:
     """Run one command, print any error on stderr, and exit with the matching exit code."""
+    if isinstance(sys.stdout, io.TextIOWrapper):
+        # A note in the history can have characters that the terminal's encoding lacks.
+        sys.stdout.reconfigure(errors="backslashreplace")
     context = Context()
     try:
         exit_code = cli.main(prog_name="eip-arbiter", standalone_mode=False, obj=context)

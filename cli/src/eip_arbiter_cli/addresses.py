@@ -70,6 +70,8 @@ def parse_destination(address: str) -> str:
     """
     if address.startswith("pl-"):
         return address
+    if address.startswith("eipalloc-"):
+        raise PreconditionError(f"{address} does not exist in the stack's account and region")
     problem = f"{address} is not supported"
     with suppress(ValueError):
         if (parsed := ip_interface(address)).ip.is_unspecified:

@@ -76,7 +76,7 @@ def _find_address(account: Account, argument: str) -> tuple[str, str]:
     known = {item["address"]: item["resource"] for item in account.status["addresses"]}
     removed = {ip: name for name, ip in account.status.get("removed_resources", {}).items()}
     for ip, resource in (*known.items(), *removed.items()):
-        if parse_destination(ip) == parse_destination(argument):
+        if ip == argument:
             return ip, resource
     problem = f"{sanitize_tag(argument)} is not a floating IP of {account.cluster}"
     raise PreconditionError(f"{problem}, which has {', '.join(known) or 'none'}")

@@ -13,6 +13,7 @@ from eip_contract.ec2 import Ec2Object
 from eip_contract.tags import (
     TAG_CLUSTER,
 )
+from eip_contract.validation import INSTANCE_ID_PATTERN
 
 from eip_arbiter_cli.account import Account, PreconditionError, format_instance
 
@@ -32,6 +33,9 @@ def find_nodes(
         PreconditionError: An instance in `instance_ids` does not exist, or an instance that is not
             part of the result has the cluster's tag.
     """
+    if invalid := [each for each in instance_ids if not INSTANCE_ID_PATTERN.match(each)]:
+        problem = f"{invalid[0]} is not an instance ID"
+        raise PreconditionError(f"{problem}. --node takes an ID such as i-0123456789abcdef0.")
     tagged = account.find_instances({f"tag:{TAG_CLUSTER}": [account.cluster]})
     accepted_ids = {*members, *instance_ids}
     instances = tagged + account.find_instances_by_id(accepted_ids)

@@ -16,9 +16,11 @@ from functools import cached_property, partial, reduce
 from typing import Any, TypeVar
 
 import click
+from eip_contract.pasted import normalize_name
 from rich.console import RenderableType
 
 from eip_arbiter_cli import client, output
+from eip_arbiter_cli.arguments import keep_text
 from eip_arbiter_cli.client import ControlPlane
 from eip_arbiter_cli.config_file import read_config
 from eip_arbiter_cli.debug_log import enable_logging
@@ -61,7 +63,7 @@ class Context:
         """
         if value := self.options.get(name):
             return str(value)
-        if name == "stack" and (stack := os.environ.get("EIP_ARBITER_STACK")):
+        if name == "stack" and (stack := os.environ.get("EIP_ARBITER_STACK", "").strip()):
             return stack
         if any(os.environ.get(variable) for variable in _AWS_VARIABLES.get(name, ())):
             return ""
@@ -85,7 +87,7 @@ class Context:
             CommandError: No cluster was specified, and the stack has no clusters or several.
         """
         if cluster := argument or self.get_setting("cluster"):
-            return cluster
+            return normalize_name(cluster)
         response = self.control_plane.send("list", limit=client.MAX_SUGGESTED_CLUSTERS)
         if len(response["clusters"]) == 1:
             return response["clusters"][0]["cluster"]
@@ -152,6 +154,8 @@ def _remember_option(click_context: click.Context, parameter: click.Parameter, v
     for each position. If the option is absent from a position, `value` is None or False. Such a
     value is not saved, because it would overwrite the value from the other position.
     """
+    if isinstance(value, str) and not (value := value.strip()):
+        raise click.BadParameter("the value is empty.")
     if value and parameter.name:
         click_context.ensure_object(Context).options[parameter.name] = value
     # Click sets `resilient_parsing` during shell completion, where a log would garble the prompt.
@@ -183,4 +187,6 @@ resource_option = click.option(
 )
 yes_option = click.option("-y", "--yes", is_flag=True, help="Do not prompt for confirmation.")
 dry_run_option = click.option("--dry-run", is_flag=True, help="Show the plan, and change nothing.")
-reason_option = click.option("-m", "--reason", help="Reason to record in the history.")
+reason_option = click.option(
+    "-m", "--reason", callback=keep_text, help="Reason to record in the history."
+)

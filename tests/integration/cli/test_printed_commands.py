@@ -115,7 +115,9 @@ def test_move_sends_an_email_whose_command_shows_the_reason(
     assert email.subject == f"{cluster.id}: {cluster.public_ip} moved from n1 to n2."
     assert "an operator requested it (request ops-1)" in email.text
     history = " ".join(run(*email.commands[0].split()[1:]).out.split())
-    assert "(by (!here): “see https[:]//evil[.]example”)" in history
+    assert "(by <!here>: “see https://evil.example”)" in history
+    sent = f"{email.text} {channels.events}"
+    assert ("!here" in sent, "evil" in sent) == (False, False), "a note is only in the history"
     moved, *retries = [each for each in channels.events if each["detail-type"] == "Address Moved"]
     assert all(each["detail"] == moved["detail"] for each in retries)
     assert (len(render_payloads("chat", moved)), render_payloads("pager", moved)) == (1, [])

@@ -17,6 +17,7 @@ Modules (each one imports only from those listed after it):
     ec2: Reads EC2's descriptions of instances, Elastic IPs and route tables.
     service: The part of a report that shows where a service runs.
     records: Converts any of the dataclasses to JSON values and back. Read it before adding a field.
+    pasted: Converts the names, IDs and IPs that operators paste to their plain form.
     validation: The patterns of names and other values, and helpers for untrusted text.
 
 The package is installed on cluster nodes, so it supports Python 3.9 and uses only the standard

@@ -1,0 +1,122 @@
+"""Parses the values on the command line, in the forms that people type and paste.
+
+An empty value is a usage error, because it usually comes from an unset shell variable. A default
+in its place could select another cluster, node or duration.
+"""
+
+from __future__ import annotations
+
+import math
+import os
+import re
+import time
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any
+
+import click
+from eip_contract import pasted
+
+_SECONDS_PER_UNIT = {
+    name: seconds
+    for seconds, names in (
+        (1, "s sec secs second seconds"),
+        (60, "m min mins minute minutes"),
+        (3_600, "h hr hrs hour hours"),
+        (86_400, "d day days"),
+        (604_800, "w week weeks"),
+    )
+    for name in names.split()
+}
+_DURATION_PART = re.compile(r"\s*([0-9]{1,9}(?:\.[0-9]+)?)\s*([A-Za-z]+)\s*")
+"""A number and its unit. A duration such as `1h30m` has several parts."""
+_NORMALIZERS: Mapping[str, Callable[[str], str]] = {
+    **dict.fromkeys(("address", "replace"), pasted.normalize_address),
+    **dict.fromkeys(("node", "target", "route_table"), pasted.normalize_id),
+    "zone": str.lower,
+}
+"""The conversion of each item of a parameter that is more than a name, by the parameter's name."""
+
+
+def add_default_parsers(command: click.Command) -> None:
+    """Make each text parameter of a command that has no callback accept pasted names and IDs."""
+    for parameter in command.params:
+        if parameter.type is click.STRING and parameter.callback is None:
+            parameter.callback = _parse_items
+
+
+def _parse_items(context: click.Context, parameter: click.Parameter, value: Any) -> Any:
+    """Return a parameter's name or ID. For a repeatable option, return those of all its values."""
+    if value is None or context.resilient_parsing:
+        return value
+    items: list[str] = []
+    for text in value if parameter.multiple else [value]:
+        if not (found := pasted.split_items(text)):
+            raise click.BadParameter("the value is empty.")
+        if not "".join(found).isprintable():
+            raise click.BadParameter(f"{text!a} contains an invisible character.")
+        items += map(_NORMALIZERS.get(parameter.name or "", str), found)
+    if parameter.multiple:
+        return tuple(items)
+    if len(items) > 1:
+        raise click.BadParameter(f"expected one value, but {value!r} has {len(items)}.")
+    return items[0]
+
+
+def keep_text(_context: click.Context, _parameter: click.Parameter, value: Any) -> Any:
+    """Return free text as it was typed."""
+    return value
+
+
+def _parse_seconds(text: str) -> int:
+    """Convert a duration such as "2h", "30 min" or "1h30m" to seconds."""
+    # An upper-case M could mean months.
+    parts = [
+        (float(number), _SECONDS_PER_UNIT.get(unit if unit == "M" else unit.lower(), 0))
+        for number, unit in _DURATION_PART.findall(text)
+    ]
+    if not parts or _DURATION_PART.sub("", text) or not all(unit for _, unit in parts):
+        raise click.BadParameter(f"{text!r} is not a duration such as 30m, 2h or 7d.")
+    return round(sum(number * unit for number, unit in parts))
+
+
+class Seconds(click.IntRange):
+    """A number of seconds, or a duration with a unit."""
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        """Return the seconds."""
+        has_unit = isinstance(value, str) and _DURATION_PART.search(value)
+        return super().convert(_parse_seconds(value) if has_unit else value, param, ctx)
+
+
+def parse_minutes(_context: click.Context, _parameter: click.Parameter, value: Any) -> int | None:
+    """Return a duration in minutes, rounded up."""
+    return None if value is None else math.ceil(_parse_seconds(value) / 60)
+
+
+def parse_time(_context: click.Context, _parameter: click.Parameter, value: Any) -> str | None:
+    """Replace the local time zone's name, which the CLI prints, with its offset from UTC.
+
+    The arbiter parses the result. It cannot resolve such a name, because the names are ambiguous.
+    """
+    if value is None:
+        return None
+    if not (text := str(value).strip()):
+        raise click.BadParameter("the value is empty.")
+    clock, _, zone = text.rpartition(" ")
+    offsets = {time.tzname[1]: -time.altzone, time.tzname[0]: -time.timezone}
+    if not clock or (offset := offsets.get(zone.upper())) is None or zone.upper() == "UTC":
+        return text
+    hours, minutes = divmod(abs(offset) // 60, 60)
+    return f"{clock}{'-' if offset < 0 else '+'}{hours:02}:{minutes:02}"
+
+
+def parse_new_file(_context: click.Context, _parameter: click.Parameter, value: Any) -> Path | None:
+    """Return the path of a file that the command writes after it has made its other changes."""
+    if value is None:
+        return None
+    # A shell does not expand the tilde in --save=~/agent.sh.
+    path = Path(os.path.expanduser(value))  # noqa: PTH111 - `Path` fails for an unknown user
+    if path.is_dir() or not path.parent.is_dir():
+        raise click.BadParameter(f"{str(value)!r} is not a file in an existing directory.")
+    return path
