@@ -137,7 +137,7 @@ def _keep_stored_values(state: ClusterState, tag: TaggedAddress) -> TaggedAddres
     if TAG_RESOURCE in tag.absent_tags:
         tag = replace(tag, resource=stored.resource)
     # An Elastic IP with the same ID can differ only in its private IP index.
-    if TAG_PRIVATE_IP_INDEX in tag.absent_tags and stored.id == tag.id:
+    if TAG_PRIVATE_IP_INDEX in tag.absent_tags and stored.id == tag.id and not tag.is_overlay_ip:
         tag = replace(tag, floating_ip=stored.floating_ip)
     if isinstance(old := stored.floating_ip, OverlayIp) and isinstance(
         new := tag.floating_ip, OverlayIp
@@ -198,7 +198,7 @@ def _update_address(plan: SyncPlan, stored: Address, tag: TaggedAddress) -> None
         is_foreign=new.is_foreign and not stored.was_granted,
     )
     has_moved = (old.location, old.is_foreign) != (new.location, new.is_foreign)
-    if isinstance(tag.floating_ip, OverlayIp) and stored.floating_ip != tag.floating_ip:
+    if isinstance(tag.floating_ip, OverlayIp) and stored.id != tag.id:
         # An overlay IP's route tables have changed. Apply that even if other tags mismatch, because
         # otherwise a move would skip a new table or fail for a retired table. The route in a new
         # table can point anywhere, so the IP's location is updated too.
@@ -207,6 +207,9 @@ def _update_address(plan: SyncPlan, stored: Address, tag: TaggedAddress) -> None
         plan.record(TagChange.ROUTE_TABLES_CHANGED, located, f"now uses the route tables {tables}")
     elif has_moved and not stored.was_granted:
         plan.addresses[stored.resource] = located
+    if tag.is_overlay_ip and (current := plan.addresses.get(stored.resource)):
+        # Add the tables' owner if an older version has stored none. That needs no history entry.
+        plan.addresses[stored.resource] = replace(current, floating_ip=tag.floating_ip)
     plan.tag_errors += _list_mismatches(stored, tag)
 
 

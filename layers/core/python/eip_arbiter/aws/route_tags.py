@@ -242,7 +242,8 @@ def find_overlay_ips(tables: Iterable[RouteTableTypeDef]) -> Iterator[TaggedOver
     for (cluster, _, destination), declarations in sorted(groups.items()):
         group_tables, group_tags = zip(*declarations, strict=True)
         table_ids = tuple(table["RouteTableId"] for table in group_tables)
-        yield TaggedOverlayIp(OverlayIp(destination, table_ids, cluster), group_tables, group_tags)
+        overlay = OverlayIp(destination, table_ids, cluster, group_tables[0].get("OwnerId", ""))
+        yield TaggedOverlayIp(overlay, group_tables, group_tags)
 
 
 def parse_route_tags(table: RouteTableTypeDef) -> dict[str, RouteTag]:
