@@ -290,9 +290,13 @@ class AddressPlanner:
         pairs = [f"{key}={value}" for key, value in updated.items() if key != "cluster"]
         tag_value = " ".join([self.account.cluster, *pairs])
         desired = {TAG_ROUTES: "yes", TAG_ROUTE_PREFIX + destination: tag_value}
-        # The stack has a `RouteTablesRole` if another account owns the route tables. This command
-        # cannot tag the tables in that account, so the user must do it.
-        if control_plane.outputs.get("RouteTablesRole"):
+        if owner_id := self.account.find_other_owner(tables[table_id] for table_id in selected):
+            if f"::{owner_id}:role/" not in control_plane.outputs.get("RouteTablesRole", ""):
+                raise PreconditionError(
+                    f"The account {owner_id} owns the route tables, but the stack's parameter "
+                    "RouteTablesRole names no role in that account. "
+                    "See 'Shared VPCs' in docs/overlay-ip.md."
+                )
             tags = " ".join(f"'Key={key},Value={value}'" for key, value in desired.items())
             self.warnings.append(
                 "Another account owns the route tables. If they are not tagged yet, tag them in "

@@ -103,7 +103,8 @@ def _plan_untag_address(account: Account, ip: str) -> None:
         return
     destination = parse_destination(ip)
     is_overlay_ip = destination in index_registered_addresses(account)
-    if is_overlay_ip and plan_untag_route_tables(account, destination):
+    nodes = account.find_instances_by_id(account.members)
+    if is_overlay_ip and plan_untag_route_tables(account, nodes, destination):
         problem = f"Another account owns the route tables. Remove the tags of {ip} there"
         raise PreconditionError(f"{problem}, and then pass --state-only.")
 

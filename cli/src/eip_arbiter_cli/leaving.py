@@ -65,7 +65,7 @@ def leave(context: Context, /, cluster: str, node: Sequence[str], yes: bool, **f
         if tags.get(TAG_CLUSTER) == cluster or (ip in registered and TAG_CLUSTER not in tags):
             account.check_stack(ip, tags.get(TAG_STACK))
             plan_untag(account, [address["AllocationId"]], tags, ip)
-    notes = plan_untag_route_tables(account)
+    notes = plan_untag_route_tables(account, nodes)
     notes += _plan_fallback_policies(account, nodes, preview)
     notes += plan_release_nodes(account, nodes, {})
     changes, message = [], f"Nothing to remove for {cluster}."

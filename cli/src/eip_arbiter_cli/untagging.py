@@ -15,6 +15,7 @@ from eip_contract.tags import (
 )
 
 from eip_arbiter_cli.account import Account, format_instance, sanitize_tag
+from eip_arbiter_cli.addresses import index_registered_addresses, is_route_destination
 
 
 def plan_release_nodes(
@@ -52,13 +53,15 @@ def plan_untag(account: Account, ids: list[str], keys: Collection[str], label: s
     account.plan_call(description, "ec2", "delete_tags", Resources=ids, Tags=tags)
 
 
-def plan_untag_route_tables(account: Account, only: str = "") -> list[str]:
-    """Plan to delete the tags of all overlay IPs, or of `only` one, and return any warning."""
-    pattern = f"{TAG_ROUTE_PREFIX}*"
-    # The stack has a `RouteTablesRole` if another account owns the route tables. This command
-    # cannot change the tags in that account.
-    if account.control_plane.outputs.get("RouteTablesRole"):
-        return [f"WARNING: Ask the VPC's owner to remove the {pattern} tags of {account.cluster}."]
+def plan_untag_route_tables(
+    account: Account, nodes: Sequence[Ec2Object], only: str = ""
+) -> list[str]:
+    """Plan to delete the tags of all overlay IPs, or of `only` one.
+
+    Returns:
+        A warning if the tags are in the account that shares the VPC of `nodes` with this account.
+    """
+    pattern, change_count = f"{TAG_ROUTE_PREFIX}*", len(account.changes)
     for table in account.describe("route_tables", "RouteTables", {"tag-key": [pattern]}):
         overlay_ips = read_route_declarations(table)
         keys = []
@@ -72,6 +75,14 @@ def plan_untag_route_tables(account: Account, only: str = "") -> list[str]:
             if len(keys) == len(overlay_ips):
                 keys.append(TAG_ROUTES)
             plan_untag(account, [table["RouteTableId"]], keys)
+    registered = index_registered_addresses(account)
+    may_have_hidden_tags = (
+        len(account.changes) == change_count
+        and (not registered or any(map(is_route_destination, registered)))
+        and account.control_plane.outputs.get("RouteTablesRole")
+    )
+    if may_have_hidden_tags and account.find_other_owner(account.find_route_tables(nodes)):
+        return [f"WARNING: Ask the VPC's owner to remove the {pattern} tags of {account.cluster}."]
     return []
 
 
