@@ -111,6 +111,11 @@ class FakeEc2:
         return found
 
     @property
+    def sources(self) -> dict[str, FakeEc2]:
+        """The searches of this provider."""
+        return {ElasticIp.kind: self}
+
+    @property
     def providers(self) -> Providers:
         """The provider of each kind of floating IP."""
         return Providers({ElasticIp.kind: self})
@@ -119,7 +124,7 @@ class FakeEc2:
         """Return the tagged IPs of all providers, merged by the shipped code."""
         return Ec2.scan_tags(cast("Ec2", self))
 
-    def check_reachability(self, _cluster_id: str) -> list[tuple[str, bool]]:
+    def check_reachability(self, _cluster: object) -> list[tuple[str, bool]]:
         """Return no findings, as the shipped provider does, because Elastic IPs are public."""
         return []
 

@@ -123,7 +123,7 @@ class FakeAws:
             for node in self._nodes
         }
 
-    def check_reachability(self, _cluster_id: str) -> list[tuple[str, bool]]:
+    def check_reachability(self, _state: object) -> list[tuple[str, bool]]:
         """Return no findings, because the clusters have no overlay IPs."""
         return []
 

@@ -186,3 +186,30 @@ def test_reachability_check_reports_untagged_missing_blackhole_and_unused_routes
     message, is_ok = check_reachability()
     assert message == f"{VIP} is unreachable because no subnet uses {second}, {third}"
     assert not is_ok
+
+
+@pytest.mark.slow
+def test_wide_entry_on_the_second_page_of_a_prefix_list_is_found(
+    ec2: Any, cluster: Cluster, routes: RouteProvider
+) -> None:
+    entries = [{"Cidr": f"10.99.1.{number}/32"} for number in range(100)] + [
+        {"Cidr": "10.98.0.0/16"}
+    ]
+    list_id = ec2.create_managed_prefix_list(
+        PrefixListName="vips", MaxEntries=101, AddressFamily="IPv4", Entries=entries[:100]
+    )["PrefixList"]["PrefixListId"]
+    ec2.modify_managed_prefix_list(PrefixListId=list_id, CurrentVersion=1, AddEntries=entries[100:])
+    assert len(ec2.get_managed_prefix_list_entries(PrefixListId=list_id)["Entries"]) == 100
+    tag = {"Key": f"eip-arbiter:route:{list_id}", "Value": f"{cluster.id} resource=list"}
+    ec2.create_tags(Resources=[next(iter(cluster.world.overlays.values())).tables[0]], Tags=[tag])
+    assert "10.98.0.0/16" in tagged_addresses(routes, cluster)[list_id].tag_errors
+
+
+@pytest.mark.slow
+def test_ip_with_more_tables_than_a_filter_accepts_is_located(
+    cluster: Cluster, routes: RouteProvider
+) -> None:
+    overlay = next(iter(cluster.world.overlays.values()))
+    table_ids = (*(f"rtb-{number:017x}" for number in range(200)), *overlay.tables)
+    found = routes.locate(OverlayIp(overlay.destination, table_ids, cluster.id))
+    assert found.location.interface_id == cluster.world.nodes["n1"].interface_id

@@ -117,7 +117,7 @@ class SharedVpcs:
                 if not self._is_visible(table, request.principal):
                     message = f"The routeTable ID '{table.id}' does not exist"
                     raise WireError("InvalidRouteTableID.NotFound", message)
-                lacks_tag = is_role and table.get_tag(ROUTES_TAG) is None
+                lacks_tag = is_role and all(tag["key"] != ROUTES_TAG for tag in table.get_tags())
                 if lacks_tag or not self._is_owned(table, request.principal):
                     raise denial
 

@@ -91,9 +91,7 @@ def build_arbiter(
         ec2: The client that looks up instances and moves Elastic IPs.
         telemetry: Writes logs and metrics.
         events: The client that publishes notifications to EventBridge.
-        for_routes: A factory for the EC2 clients that read and change route tables. It is used
-            only if the stack moves private IPs by changing routes. If None, the clients are
-            created from `settings`.
+        for_routes: See `build_ec2`.
     """
     ec2_adapter = build_ec2(settings, ec2, for_routes)
     return Arbiter(

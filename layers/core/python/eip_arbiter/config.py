@@ -72,8 +72,8 @@ class Settings:
         policy: The timeouts and grace periods that decisions use.
         moves_routes: Whether the stack supports overlay IPs, which are private IPs that are moved
             by changing routes in VPC route tables.
-        routes_role: The ARN of the IAM role to assume for changing routes, or "" to use the
-            function's own role.
+        routes_role: The ARN of the IAM role to assume for the route tables of that role's account,
+            or "". All other tables are read and changed with the function's own role.
         stack_name: The name of the CloudFormation stack.
         topic_arn: The ARN of the SNS topic for alerts.
         runbook_url: The URL of the runbook that alerts link to, or "" if there is no runbook.
@@ -94,6 +94,11 @@ class Settings:
     def region(self) -> str:
         """Return the stack's AWS Region, which is the fourth field of the topic's ARN."""
         return self.topic_arn.split(":")[3]
+
+    @property
+    def account_id(self) -> str:
+        """Return the stack's AWS account, which is the fifth field of the topic's ARN."""
+        return self.topic_arn.split(":")[4]
 
     @property
     def cli_options(self) -> str:

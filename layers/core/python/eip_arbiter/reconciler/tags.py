@@ -108,12 +108,13 @@ def is_outdated(scan: TagScan, state: ClusterState, inventory: Inventory) -> boo
     the IPs in between, or report that change as a fault.
     """
     scanned = set(map(identify, scan.for_cluster(state).addresses))
-    if scan.describe_errors or scanned == set(map(identify, state.addresses.values())):
+    stored = state.addresses.values()
+    if scanned == set(map(identify, stored)) or any(scan.get_error(state, ip) for ip in stored):
         return False
     try:
         current = inventory.describe_addresses(state.cluster_id)
     except Ec2Error:
-        return True
+        return not scan.describe_errors  # A lasting error must not suspend the cluster's checks.
     return set(map(identify, current)) != scanned
 
 
@@ -205,7 +206,7 @@ def find_ec2_faults(
         findings = Ec2Findings(
             wrong_location=describe_wrong_location(context, associations),
             is_untagged=address.id not in associations,
-            describe_error=scan.describe_errors.get(address.kind, ""),
+            describe_error=scan.get_error(state, address),
             route_conflicts=conflicts.get(address.ip, ()),
         )
         if findings != Ec2Findings():
