@@ -249,7 +249,8 @@ class TaggedCluster:
         region, stack = self.aws.region, self.local.settings.stack_name
         unchanged = self.world.resources, True
         try:
-            has_fallback = self._role["has_fallback"](region, self.cluster.id)
+            nodes = self._role["find_nodes"](region, self.cluster.id)
+            has_fallback = self._role["has_fallback"](region, self.cluster.id, nodes)
             found = self._role["find_resources"](region, self.cluster.id, stack)
         except SystemExit:
             return unchanged

@@ -11,12 +11,13 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
+from ipaddress import ip_network
 from pathlib import Path
 from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[3] / "layers/contract/python"))
 
-from eip_contract import tags
+from eip_contract import ec2, tags
 
 TIMEOUT_SECONDS = 120
 
@@ -28,33 +29,57 @@ def main(stack_name: str, cluster_id: str, region: str, settings_json: str) -> N
     outputs = {each["OutputKey"]: each["OutputValue"] for each in stack.get("Outputs", ())}
     if "NodePolicyArn" not in outputs:
         sys.exit(f"{stack_name} is not a stack of EIP Arbiter. Correct eip_agent_stack.")
-    region = stack["StackId"].split(":")[3]
+    region, account_id = stack["StackId"].split(":")[3:5]
+    nodes = find_nodes(region, cluster_id)
     fixed = {
         "cluster_id": cluster_id,
         "bus": outputs["BusName"],
         "table": outputs["TableName"],
-        "fallback": "on" if has_fallback(region, cluster_id) else "off",
+        "fallback": "on" if has_fallback(region, cluster_id, nodes) else "off",
     }
     additional = json.loads(settings_json)
     if names := ", ".join(sorted(fixed.keys() & additional.keys())):
         sys.exit(f"The role determines {names} itself. Remove that from eip_agent_settings.")
     settings = {**fixed, "function_url": outputs["FunctionUrl"], **additional}
     if "resources" not in settings:
+        if "RouteTablesRole" in outputs and has_hidden_overlay_ip(region, nodes, account_id):
+            sys.exit(
+                f"Another account owns the route tables of {cluster_id}, so their tags are hidden. "
+                "List all followed resources as `resources` in eip_agent_settings."
+            )
         settings["resources"] = " ".join(find_resources(region, cluster_id, stack["StackName"]))
     json.dump({name: str(value) for name, value in settings.items()}, sys.stdout)
 
 
-def has_fallback(region: str, cluster_id: str) -> bool:
-    """Return True if a role of the cluster's nodes has the fallback's policy."""
+def find_nodes(region: str, cluster_id: str) -> list[Any]:
+    """Return the running instances that are tagged for the cluster."""
     filters = (
         f"Name=tag:{tags.TAG_CLUSTER},Values={cluster_id}",
         "Name=instance-state-name,Values=running",
     )
     response = call_aws(region, "ec2", "describe-instances", "--filters", *filters)
+    return [node for reservation in response["Reservations"] for node in reservation["Instances"]]
+
+
+def has_hidden_overlay_ip(region: str, nodes: list[Any], account_id: str) -> bool:
+    """Return True if another account's table routes a single IP or a prefix list to a node."""
+    in_vpcs = "Name=vpc-id,Values=" + ",".join({node["VpcId"] for node in nodes})
+    response = call_aws(region, "ec2", "describe-route-tables", "--filters", in_vpcs)
+    interfaces = {each["NetworkInterfaceId"] for n in nodes for each in n["NetworkInterfaces"]}
+    return any(
+        route.get("NetworkInterfaceId") in interfaces
+        and (ec2.is_prefix_list(destination) or ip_network(destination).num_addresses == 1)
+        for table in response["RouteTables"]
+        if table["OwnerId"] != account_id
+        for destination, route in ec2.index_routes(table).items()
+    )
+
+
+def has_fallback(region: str, cluster_id: str, nodes: list[Any]) -> bool:
+    """Return True if a role of the cluster's nodes has the fallback's policy."""
     profiles = {
         instance["IamInstanceProfile"]["Arn"].rpartition("/")[2]
-        for reservation in response["Reservations"]
-        for instance in reservation["Instances"]
+        for instance in nodes
         if "IamInstanceProfile" in instance
     }
     if not profiles:
