@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import tempfile
 import xml.etree.ElementTree as ET
+from collections.abc import Mapping
 
 from eip_agent.cluster import ClusterError
 from eip_agent.config import Settings
@@ -13,10 +14,18 @@ from eip_agent.pacemaker.movers import STOCK_AGENTS, identify_agent
 from eip_agent.pacemaker.setup import SetupError, callers, ec2_checks, parameters
 from eip_agent.pacemaker.setup.definitions import (
     SAVED_DEFINITION_SECTION,
+    find_primitives,
     get_agent,
     is_replacement,
 )
-from eip_agent.pacemaker.setup.edits import COMMAND_TIMEOUT_SECONDS, RC_RUNNING, RC_STOPPED, Probe
+from eip_agent.pacemaker.setup.edits import (
+    COMMAND_TIMEOUT_SECONDS,
+    ID_PREFIX,
+    RC_RUNNING,
+    RC_STOPPED,
+    Probe,
+    build_attribute_set,
+)
 
 
 def check_new_agent(probe: Probe, settings: Settings) -> None:
@@ -26,10 +35,6 @@ def check_new_agent(probe: Probe, settings: Settings) -> None:
     values = parameters.read_parameters(cib, primitive, manager.read_node_name())
     if not is_replacement(primitive):
         ec2_checks.check(probe, values, settings)  # This comes first, because it names the cause.
-    # `--force-check` does not evaluate the rules for a node, so pass their result. Other users can
-    # see arguments, so pass nothing else.
-    keys = {pair.get("name") for pair in primitive.iterfind("instance_attributes[rule]/nvpair")}
-    overrides = [f"{key}={value}" for key, value in values.items() if key in keys]
     check = "crm_resource", "--force-check", "--resource", name
     # The IP of a stopped resource can still be on any node.
     elsewhere = (RC_STOPPED,) if probe.is_running_elsewhere else (RC_RUNNING, RC_STOPPED)
@@ -41,10 +46,10 @@ def check_new_agent(probe: Probe, settings: Settings) -> None:
             runner.run(
                 *probe.patch, timeout_seconds=COMMAND_TIMEOUT_SECONDS, environment=environment
             )
+        _replace_rules(path, name, values)
         try:
             runner.run(
                 *check,
-                *overrides,
                 *own_agents.list_overrides(primitive),
                 timeout_seconds=COMMAND_TIMEOUT_SECONDS,
                 successes=(RC_RUNNING,) if probe.is_running else elsewhere,
@@ -56,6 +61,23 @@ def check_new_agent(probe: Probe, settings: Settings) -> None:
                 f"The new agent of {name} {problem} on this node ({error}).\n"
                 f"Nothing was changed. {_describe_needs(primitive, values.get('ip', ''))}"
             ) from error
+
+
+def _replace_rules(path: str, name: str, values: Mapping[str, str]) -> None:
+    """Give a primitive in a CIB file these parameters, if rules select its current ones.
+
+    `--force-check` does not evaluate the rules for a node. It accepts parameters as arguments, but
+    every user could see those.
+    """
+    with open(path, encoding="utf-8") as file:
+        cib = runner.parse_xml(file.read(), "cibadmin")
+    primitive = find_primitives(cib)[name]
+    if primitive.find("instance_attributes/rule") is None:
+        return
+    primitive[:] = [each for each in primitive if each.tag != "instance_attributes"]
+    primitive.append(build_attribute_set("instance_attributes", f"{ID_PREFIX}probe", dict(values)))
+    cib.set("validate-with", "none")  # The rest of the CIB can refer to the removed elements.
+    ET.ElementTree(cib).write(path, encoding="utf-8")
 
 
 def _describe_needs(primitive: ET.Element, ip: str) -> str:
