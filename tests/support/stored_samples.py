@@ -38,6 +38,7 @@ SETTINGS = {
     "domain": "amazonaws.example",
     "endpoints": "dualstack",
     "proxy": "http://proxy.example:3128",
+    "ca_bundle": "/etc/pki/proxy.pem",
     "function_url": "https://function.example/",
     "resources": "eip vip",
     "node_name": "n1",
@@ -129,13 +130,10 @@ def _add_interface(ec2, node):
 
 def _build_settings(folder):
     assert SETTINGS.keys() == {field.name for field in dataclasses.fields(Settings)}
-    layout, install = (
-        runpy.run_path(str(ROOT / f"node_agent/packaging/{name}.py"))
-        for name in ("layout", "install")
-    )
+    install = runpy.run_path(str(ROOT / "node_agent/packaging/install.py"))
     template = (ROOT / "node_agent/etc/eip-agent.conf").read_bytes()
     assignments = [f"{name}={value}" for name, value in SETTINGS.items()]
-    text = install["apply_settings"](template, assignments, layout["build_zipapp"](), reset=False)
+    text = install["apply_settings"](template, assignments, reset=False)
     (path := folder / "eip-agent.conf").write_bytes(text)
     return {"file": text.decode(), "values": dataclasses.asdict(load_settings(str(path), {}))}
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-import configparser
 import os
 from pathlib import Path
+
+from eip_contract import ini
 
 from eip_arbiter_cli.errors import (
     CommandError,
@@ -24,15 +25,12 @@ def read_config() -> dict[str, str]:
         CommandError: The file is unreadable, has no settings, or has an unknown setting.
     """
     path = Path(os.environ.get("EIP_ARBITER_CONFIG") or CONFIG_FILE).expanduser()
-    parser = configparser.ConfigParser(interpolation=None)
     try:
-        with path.open() as file:
-            parser.read_file(file)
+        settings = ini.read_section(path.read_bytes(), "eip-arbiter").values
     except FileNotFoundError:
         return {}
-    except (OSError, UnicodeDecodeError, configparser.Error) as error:
+    except (OSError, ini.IniError) as error:
         raise CommandError(f"Cannot read {path}: {error}", ExitCode.USAGE) from error
-    settings = dict(parser["eip-arbiter"]) if parser.has_section("eip-arbiter") else {}
     unknown = ", ".join(sorted(set(settings) - set(CONFIG_KEYS)))
     if unknown or not settings:
         problem = f"unknown settings: {unknown}" if unknown else "no settings under [eip-arbiter]"

@@ -12,13 +12,15 @@ from typing import Any
 
 logger = logging.getLogger("eip_arbiter_cli")
 _SECRET_PATTERN = re.compile(
-    r"https?://\S*x-amz-\S*|x-amz-(security-token|credential|signature)[:=]\S*", re.IGNORECASE
+    r"https?://\S*x-amz-\S*|x-amz-(security-token|credential|signature)[:=]\S*"
+    r"|(?<=://)[^\s/:]*:\S*(?=@)",
+    re.IGNORECASE,
 )
-"""Matches a presigned URL, or a header or query parameter that authenticates an AWS request."""
+"""Matches a presigned URL, an AWS request's credentials, or the user and password in a URL."""
 
 
 def redact(text: str) -> str:
-    """Return the text with presigned URLs and request credentials replaced by "[redacted]".
+    """Return the text with presigned URLs and credentials replaced by "[redacted]".
 
     Error messages must be redacted too, because AWS can quote the request that failed. For example,
     the error SignatureDoesNotMatch quotes the session token.

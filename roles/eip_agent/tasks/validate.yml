@@ -23,6 +23,13 @@
     fail_msg: eip_agent_settings must be a dictionary, and eip_agent_guard_users must be a list.
     quiet: true
 
+# Later tasks pass the settings as arguments, which other users and the logs would show.
+- name: Refuse a password in a URL
+  ansible.builtin.assert:
+    that: eip_agent_settings.values() | map('string') | select('match', '[^/].*@') | list == []
+    fail_msg: The agent supports no user name or password in a URL. Remove them from eip_agent_settings.
+    quiet: true
+
 # Setup on one node changes the whole cluster.
 - name: Require one state for each cluster
   ansible.builtin.assert:
@@ -35,12 +42,41 @@
 
 # In the other states, the installer makes this check.
 - name: Refuse to remove a node of another cluster
-  ansible.builtin.command: sed -n 's/^cluster_id *[=:] *//p' /etc/eip-agent/eip-agent.conf # noqa: command-instead-of-module
-  register: __eip_agent_cluster
   when: eip_agent_state == 'absent'
-  check_mode: false
-  changed_when: false
-  failed_when: __eip_agent_cluster.stdout | trim not in ['', eip_agent_cluster_id | string]
+  block:
+    - name: Check whether the agent has settings
+      ansible.builtin.stat:
+        path: /etc/eip-agent/eip-agent.conf
+        follow: true
+      register: __eip_agent_file
+
+    # A malformed file could contain a password.
+    - name: Fetch the agent's settings
+      ansible.builtin.slurp:
+        src: /etc/eip-agent/eip-agent.conf
+      register: __eip_agent_config
+      when: __eip_agent_file.stat.exists
+      no_log: true
+
+    - name: Read the node's cluster
+      ansible.builtin.command:
+        argv: ["{{ ansible_playbook_python }}", -B, "{{ role_path }}/files/read_cluster_id.py"]
+        stdin: "{{ __eip_agent_config.content | default('') }}"
+      register: __eip_agent_cluster
+      delegate_to: localhost
+      become: false
+      check_mode: false
+      changed_when: false
+      failed_when: false
+      no_log: true
+
+    - name: Require that the node is in this cluster
+      ansible.builtin.assert:
+        that: __eip_agent_cluster.rc == 0 and __eip_agent_cluster.stdout in ['', eip_agent_cluster_id | string]
+        fail_msg: >-
+          /etc/eip-agent/eip-agent.conf:
+          {{ __eip_agent_cluster.stderr or 'the node is in the cluster ' ~ __eip_agent_cluster.stdout }}
+        quiet: true
 
 - name: Refuse a trial after setup
   when: eip_agent_state == 'trial'

@@ -30,6 +30,7 @@ from tests.integration.cli.test_onboarding import (
 from tests.support.agent.fake_commands import FakeCommands
 from tests.support.cli_fixtures import Run
 from tests.support.cluster_driver import Cluster
+from tests.support.config_files import CLEAN, install_agent
 from tests.support.stack_fixtures import NewCluster
 
 pytestmark = pytest.mark.slow
@@ -144,7 +145,7 @@ def test_remove_node_uninstalls_a_reporting_node_and_keeps_what_the_active_node_
     run: Run, web: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     before = read_setup(join_and_settle(run, web))
-    (tmp_path / "eip-agent.conf").write_text(f"cluster_id = {web.id}\n")
+    install_agent(tmp_path, CLEAN.replace("web", web.id).encode())
     FakeCommands(tmp_path, monkeypatch).install("dpkg", f'echo "$@" > {tmp_path}/last-call')
 
     def report_and_run(script: str) -> Any:

@@ -30,11 +30,11 @@ def install(tmp_path):
 
 @pytest.mark.parametrize("name", ["cluster_id", "table"])
 def test_cluster_or_stack_can_change_after_an_uninstall(install, name):
-    config = install.apply_settings(CONFIG, [f"{name}=other"], b"", reset=False)
+    config = install.apply_settings(CONFIG, [f"{name}=other"], reset=False)
     assert f"{name} = other".encode() in config
     install.ZIPAPP_PATH.touch()
     with pytest.raises(SystemExit, match="must leave"):
-        install.apply_settings(CONFIG, [f"{name}=other"], b"", reset=False)
+        install.apply_settings(CONFIG, [f"{name}=other"], reset=False)
 
 
 def test_installer_waits_until_nothing_is_pending(install):

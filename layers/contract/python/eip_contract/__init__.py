@@ -16,6 +16,7 @@ Modules (each one imports only from those listed after it):
     tags: The EC2 tags that configure a cluster.
     ec2: Reads EC2's descriptions of instances, Elastic IPs and route tables.
     service: The part of a report that shows where a service runs.
+    ini: The syntax of the agent's and the CLI's configuration files.
     records: Converts any of the dataclasses to JSON values and back. Read it before adding a field.
     pasted: Converts the names, IDs and IPs that operators paste to their plain form.
     validation: The patterns of names and other values, and helpers for untrusted text.
