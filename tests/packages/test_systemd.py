@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import time
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -17,6 +18,8 @@ from eip_arbiter_cli import installer
 
 from tests import ROOT
 from tests.packages.conftest import Packages
+from tests.packages.test_lifecycle import CONFIG
+from tests.support.agent import inspecting_proxy
 from tests.support.prerequisites import require
 from tools.lab.systemd_container import SYSTEMD, SystemdContainer, build_install_script
 
@@ -164,6 +167,47 @@ def test_agent_reports_within_the_unit_sandbox(machine: SystemdContainer) -> Non
     log = machine.run("journalctl", "-u", "eip-agent", "-o", "cat").stdout
     assert "Reporting a change" in log
     assert "Traceback" not in log
+
+
+@pytest.mark.parametrize(
+    ("source", "path", "expected"),
+    [
+        ("file", "/etc/eip-agent/ca.pem", "InspectedException"),
+        ("variable", "/etc/eip-agent/ca.pem", "InspectedException"),
+        ("variable", "/root/ca.pem", "cannot read ca_bundle /root/ca.pem"),
+    ],
+)
+def test_ca_bundle_reaches_the_agent_within_the_unit_sandbox(
+    machine: SystemdContainer, source: str, path: str, expected: str
+) -> None:
+    """An earlier test has started the metadata service."""
+    folder = machine.path("/srv/input")
+    inspecting_proxy.create_certificates(folder)
+    shutil.copy(inspecting_proxy.__file__, folder)
+    machine.run("install", "-m", "644", "/srv/input/ca.pem", path)
+    machine.run("systemd-run", "--unit=proxy", "python3", "/srv/input/inspecting_proxy.py", "3128")
+    config = machine.path(CONFIG)
+    drop_in = machine.path("/run/systemd/system/eip-agent.service.d/ca.conf")
+    original = config.read_text()
+    lines = "proxy = http://127.0.0.1:3128\nendpoint_url = https://localhost\n"
+    config.write_text(original + lines + (f"ca_bundle = {path}\n" if source == "file" else ""))
+    drop_in.parent.mkdir(exist_ok=True)
+    drop_in.write_text(f"[Service]\nEnvironment=AWS_CA_BUNDLE={path}\n" * (source == "variable"))
+    restart = "sh", "-c", "systemctl daemon-reload; systemctl restart eip-agent"
+    try:
+        machine.run(*restart)
+        status = wait_for_status(machine, lambda s: expected in " ".join(s.get("problems", ())))
+        assert status["instance_id"] == INSTANCE_METADATA["instance_id"]
+        variables = [f"AWS_CA_BUNDLE={path}"] * (source == "variable")
+        command = "env", *variables, "RES_OPTIONS=timeout:1 attempts:1", "eip-agent", "doctor"
+        doctor = machine.run(*command, "--json", check=False, seconds=300)
+        findings = {each["check"]: each for each in json.loads(doctor.stdout)["findings"]}
+        assert "InspectedException" in findings["Arbiter"]["message"]
+    finally:
+        config.write_text(original)
+        drop_in.unlink()
+        machine.run("systemctl", "stop", "proxy")
+        machine.run(*restart)
 
 
 def test_alert_agent_can_write_to_the_pipe_which_survives_a_restart(

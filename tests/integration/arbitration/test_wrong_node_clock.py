@@ -55,7 +55,7 @@ def test_second_call_succeeds_when_the_node_clock_is_an_hour_off(
     # On a busy machine, the emulator can need longer than the agent's timeouts allow.
     monkeypatch.setattr(
         "eip_agent.aws.client.HttpConnection",
-        lambda url, _connect, _read, *rest: HttpConnection(url, 30, 30, *rest),
+        lambda url, _connect, _read, *rest, **more: HttpConnection(url, 30, 30, *rest, **more),
     )
     shift_clock_of_this_thread(monkeypatch, offset_seconds)
     identity = Identity(N1, aws.region, aws.account_id, "aws", "amazonaws.com")

@@ -258,8 +258,13 @@ class ServiceClient:
         """Return the connection to `endpoint`, which is created on first use."""
         if endpoint not in self._connections:
             timeouts = CONNECT_TIMEOUT_SECONDS, self._read_seconds
-            connection = HttpConnection(endpoint.url, *timeouts, endpoint.family, endpoint.proxy)
-            self._connections[endpoint] = connection
+            self._connections[endpoint] = HttpConnection(
+                endpoint.url,
+                *timeouts,
+                endpoint.family,
+                endpoint.proxy,
+                ca_bundle=endpoint.ca_bundle,
+            )
         return self._connections[endpoint]
 
 

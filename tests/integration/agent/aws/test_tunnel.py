@@ -1,4 +1,4 @@
-"""The agent's hand-written HTTP accepts what `http.client` and curl accept."""
+"""The agent accepts every valid response of a proxy to its request for a tunnel."""
 
 from __future__ import annotations
 
@@ -7,11 +7,9 @@ import socket
 import threading
 import time
 from collections.abc import Iterator
-from urllib.parse import urlsplit
 
 import pytest
-from eip_agent.aws.http import HttpConnection
-from eip_agent.aws.http_head import HttpHeadReader
+from eip_agent.aws.http import AwsError, HttpConnection
 
 EARLY_HINTS = b"HTTP/1.1 103 Early Hints\r\nLink: </a.css>\r\n\r\n"
 SUCCESSES = {
@@ -28,7 +26,7 @@ FAILURES = {
     "status in a header": [b"HTTP/1.1 103\r\nHTTP/1.1 200 OK\r\n\r\n"],
     "upgrade": [b"HTTP/1.1 101 Switching Protocols\r\n\r\nHTTP/1.1 200 OK\r\n\r\n"],
     "four digits": [b"HTTP/1.1 200", b"0 OK\r\n\r\n"],
-    "endless interim": [EARLY_HINTS * 5000, b"HTTP/1.1 200 OK\r\n\r\n"],
+    "endless interim": [EARLY_HINTS * 30_000, b"HTTP/1.1 200 OK\r\n\r\n"],
 }
 
 
@@ -51,19 +49,12 @@ def fake_server(*responses: list[bytes]) -> Iterator[tuple[str, list[bytes]]]:
         yield f"http://127.0.0.1:{server.getsockname()[1]}/", requests
 
 
-def is_success(url: str) -> bool:
-    with socket.create_connection(("127.0.0.1", urlsplit(url).port or 0)) as connection:
-        connection.sendall(b"GET / HTTP/1.1\r\n\r\n")
-        try:
-            return HttpHeadReader(connection, 30.0, 65536).read_status() in (200, 204)
-        except OSError:
-            return False
-
-
-@pytest.mark.parametrize("name", [*SUCCESSES, *FAILURES])
-def test_reader_returns_the_final_status(name: str) -> None:
-    with fake_server({**SUCCESSES, **FAILURES}[name]) as (url, _):
-        assert is_success(url) is (name in SUCCESSES)
+@pytest.mark.parametrize(
+    "name", [pytest.param(n, marks=[pytest.mark.slow] * ("endless" in n)) for n in FAILURES]
+)
+def test_proxy_tunnel_is_refused_without_a_final_success(name: str) -> None:
+    with fake_server(FAILURES[name]) as (url, _), pytest.raises(AwsError, match="refused the tun"):
+        HttpConnection("http://aws.invalid", 30.0, 30.0, proxy=url).request("GET", "/", None, {})
 
 
 @pytest.mark.parametrize("name", SUCCESSES)
