@@ -46,9 +46,11 @@ def test_malformed_setting_is_a_usage_error(
         for variable in overrides.get(name, ()):
             shell.delenv(variable)
     result = run("list", *([f"--{name}={value}"] if source == "option" else []))
-    assert (result.status, value in result.err) == (ExitCode.USAGE, True), result.err
+    cause = f"profile ({value}) could not" if name == "profile" else f"{value!r}: expected"
+    if source == "file" and value.startswith('"'):
+        cause = f"{name}: remove the quotes"
+    assert (result.status, cause in result.err) == (ExitCode.USAGE, True), result.err
     assert "manually" not in result.err
-    assert name == "profile" or f"Invalid {name}" in result.err
 
 
 def test_region_and_stack_may_have_whitespace(run: Run, shell: pytest.MonkeyPatch) -> None:
