@@ -107,3 +107,9 @@ def test_cluster_that_was_rebuilt_with_another_profile_gets_the_address(cluster:
         now_ms = cluster.local.now_ms
         cluster.local.arbiter.on_instance_state(cluster.instance(name), "terminated", now_ms)
     assert claim_from_n3(cluster, 3) == "n3"
+
+
+def test_stranger_does_not_get_the_address_before_the_first_grant(cluster: Cluster) -> None:
+    cluster.world.associate("n1")
+    cluster.local.deliver(cluster.stands_by("n1", peers=()))
+    assert claim_from_n3(cluster) == "n1"
