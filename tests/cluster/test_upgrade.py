@@ -47,6 +47,7 @@ def cluster(case: Case, previous: Path, outcomes: object) -> Iterator[Cluster]: 
     missing = find_missing_packages(VARIANTS[case.variant])
     require(f"{', '.join(missing)}. Run: tools/install-packages.sh", available=not missing)
     with start_cluster(case, source=previous) as running_cluster:
+        running_cluster.aws.is_account_large = False  # That release's CLI needs a small account.
         yield running_cluster
 
 

@@ -51,7 +51,9 @@ def test_stack_is_upgraded_and_rolled_back_without_replacing_a_resource(tmp_path
         for checkout, version in ((current, __version__), (previous, PREVIOUS_VERSION)):
             deploy(aws, checkout)
             assert aws.describe_stack(NAME)["StackStatus"] == "UPDATE_COMPLETE"
-            assert (list_lasting_resources(aws), aws.get_outputs(NAME)) == (resources, outputs)
+            lasting = list_lasting_resources(aws)
+            assert bool(lasting.pop("ArbiterStatePolicy", None)) == (checkout == current)
+            assert (lasting, aws.get_outputs(NAME)) == (resources, outputs)
             entries = call_api(aws, NAME, action="history", cluster="web")["entries"]
             assert all(entry in entries for entry in history)
             doctor = call_api(aws, NAME, action="doctor", cluster="web")

@@ -101,6 +101,8 @@ class AwsEmulator:
         self.journal = Journal(work_dir / "journal.jsonl")
         self.faults = FaultSwitch()
         self.assumptions = Assumptions()
+        self.is_account_large = True
+        """Whether EC2 refuses to list the network interfaces without paging."""
         self.s3, self.ssm = FakeS3(self.account_id), FakeSystemsManager()
         self.shared_vpcs = SharedVpcs(self.account_id, self.region)
         self.latencies, self._associations = latencies, itertools.count()
@@ -408,7 +410,7 @@ class AwsEmulator:
     def _handle_ec2(self, request: Request) -> Reply:
         authorize(request, self.context, self.sessions.get(request.principal))
         self.shared_vpcs.authorize(request)
-        ec2_limits.check_request(request)
+        ec2_limits.check_request(request, is_account_large=self.is_account_large)
         time.sleep(self._next_latency_seconds(request))
         if reply := self.power.handle_request(request):
             return reply

@@ -1,6 +1,6 @@
 """EC2's limits on the size of requests and responses, which moto lacks.
 
-The emulated account counts as large, because the product must also work in such an account.
+By default, the account counts as large, because the product must also work in such an account.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ def install() -> None:
     responses.get_managed_prefix_list_entries = _get_page_of_entries
 
 
-def check_request(request: Request) -> None:
+def check_request(request: Request, *, is_account_large: bool) -> None:
     """Raise `WireError` if EC2 would refuse a call because of its size or its result's size."""
     params = dict(parse_qsl(request.body.decode()))
     if sum(bool(re.match(r"Filter\.\d+\.Value\.", key)) for key in params) > _MAX_FILTER_VALUES:
@@ -49,7 +49,7 @@ def check_request(request: Request) -> None:
     is_paged, has_ids = "MaxResults" in params, "NetworkInterfaceId.1" in params
     if is_paged and has_ids:
         raise WireError("InvalidParameterCombination", "MaxResults cannot be used with IDs")
-    if not (is_paged or has_ids or names & _INDEXED_FILTERS):
+    if is_account_large and not (is_paged or has_ids or names & _INDEXED_FILTERS):
         raise WireError("OperationNotPermitted", "The account has too many interfaces. Use paging.")
 
 
