@@ -47,7 +47,8 @@ def cluster(case: Case, previous: Path, outcomes: object) -> Iterator[Cluster]: 
     missing = find_missing_packages(VARIANTS[case.variant])
     require(f"{', '.join(missing)}. Run: tools/install-packages.sh", available=not missing)
     with start_cluster(case, source=previous) as running_cluster:
-        running_cluster.aws.is_account_large = False  # That release's CLI needs a small account.
+        # That release's CLI neither pages through interfaces nor waits for a new bucket.
+        running_cluster.aws.is_account_large = running_cluster.aws.s3.new_buckets_lag = False
         yield running_cluster
 
 

@@ -37,6 +37,7 @@ class FakeS3:
         self._account_id = account_id
         self.buckets: dict[str, Bucket] = {}
         self.clock_offset_seconds = 0.0
+        self.new_buckets_lag = True
         self._lagging: dict[str, set[str]] = {}
         """The operations that do not know each new bucket yet. S3 is eventually consistent."""
 
@@ -85,7 +86,7 @@ class FakeS3:
             for tag in configuration.iterfind("{*}Tags/{*}Tag")
         }
         self.buckets[name] = Bucket(self._account_id, tags=tags)
-        self._lagging[name] = set(_LAGGING_OPERATIONS)
+        self._lagging[name] = set(_LAGGING_OPERATIONS if self.new_buckets_lag else ())
         return Reply(200, {}, b"")
 
     def _has_expired(self, query: dict[str, str]) -> bool:
