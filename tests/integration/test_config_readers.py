@@ -167,7 +167,7 @@ def test_installer_refuses_a_value_that_would_become_a_comment(install):
         install.apply_settings(CLEAN.encode(), ["state_dir=/a #b"], reset=False)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_remove_node_works_with_the_previous_agent(tmp_path):
     old = export_previous_release(tmp_path / "old")
     for name in ("clean", "CRLF", "tabs", "upper-case names", "colons"):

@@ -85,13 +85,18 @@ class AddressPlanner:
             PreconditionError: The cluster cannot use an address.
         """
         changes = []
+        overlay_ips = requested.keys() - self.view.elastic_ips.keys()
         for address, resource in requested.items():
             if resource:
                 self._check_resource_change(address, resource)
             if address in self.view.elastic_ips:
                 changes += self._plan_elastic_ip(address, resource)
             else:
-                changes += self._plan_overlay_ip(address, resource, table_ids)
+                # Next to another overlay IP, --route-table must not hide a mistyped Elastic IP.
+                is_ambiguous = len(overlay_ips) > 1 and _is_public_ipv4(address)
+                changes += self._plan_overlay_ip(
+                    address, resource, table_ids, is_ambiguous=is_ambiguous
+                )
         # A released Elastic IP, or an overlay IP without a route, has nothing that could be tagged.
         for address in sorted(self.addresses.resources.keys() - requested.keys()):
             if address in self.view.elastic_ips:
@@ -230,7 +235,12 @@ class AddressPlanner:
         )
 
     def _plan_overlay_ip(
-        self, destination: str, resource: str | None, table_ids: Sequence[str]
+        self,
+        destination: str,
+        resource: str | None,
+        table_ids: Sequence[str],
+        *,
+        is_ambiguous: bool = False,
     ) -> list[Change]:
         """Check an overlay IP and plan the tags that declare it on its route tables.
 
@@ -241,6 +251,7 @@ class AddressPlanner:
             destination: The overlay IP as a route destination.
             resource: The --resource value for this address, or None if the user omitted it.
             table_ids: Route tables to tag in addition to those that already have the address.
+            is_ambiguous: Whether `table_ids` might be meant only for another address.
         """
         control_plane = self.account.control_plane
         tables = {table["RouteTableId"]: table for table in self.view.route_tables}
@@ -253,12 +264,14 @@ class AddressPlanner:
             for table_id, table in tables.items()
             if (declaration := read_route_declarations(table).get(destination))
         }
-        selected = sorted({*table_ids, *declarations, *self.view.find_targets(destination)})
-        if not selected and _is_public_ipv4(destination):
+        in_use = {*declarations, *self.view.find_targets(destination)}
+        selected = sorted({*table_ids, *in_use})
+        if not in_use and (is_ambiguous or (not table_ids and _is_public_ipv4(destination))):
+            hint = " If it is a new overlay IP, add it with its own `join`." if table_ids else ""
             raise PreconditionError(
                 f"{destination.partition('/')[0]} is not an Elastic IP in the stack's account and "
                 f"region ({control_plane.description}). A public IP that EC2 has assigned "
-                "automatically cannot move."
+                f"automatically cannot move.{hint}"
             )
         if not selected:
             raise PreconditionError(

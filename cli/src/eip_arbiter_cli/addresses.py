@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from contextlib import suppress
-from ipaddress import ip_interface
+from ipaddress import ip_interface, ip_network
 from itertools import product
 
 from eip_contract.ec2 import find_vpc_block
@@ -18,6 +18,7 @@ from eip_arbiter_cli.account import (
     PreconditionError,
 )
 
+_LINK_LOCAL = ip_network("fe80::/10")
 _SUPPORTED_ADDRESSES = (
     "Pass an Elastic IP of the stack's region, which may map to a secondary private IP, or an "
     "overlay IP, which is a single IP address outside the VPC's range."
@@ -76,6 +77,8 @@ def parse_destination(address: str) -> str:
     with suppress(ValueError):
         if (parsed := ip_interface(address)).ip.is_unspecified:
             problem = f"A default route ({address}) is not supported"
+        elif parsed.ip.is_loopback or parsed.ip.is_multicast or parsed.ip in _LINK_LOCAL:
+            problem = f"{address} cannot be routed to a node"
         elif parsed.network.num_addresses == 1:
             return str(parsed.network)
     raise PreconditionError(f"{problem}. {_SUPPORTED_ADDRESSES}")

@@ -104,7 +104,7 @@ def parse_time(_context: click.Context, _parameter: click.Parameter, value: Any)
     if not (text := str(value).strip()):
         raise click.BadParameter("the value is empty.")
     clock, _, zone = text.rpartition(" ")
-    offsets = {time.tzname[1]: -time.altzone, time.tzname[0]: -time.timezone}
+    offsets = {time.tzname[1].upper(): -time.altzone, time.tzname[0].upper(): -time.timezone}
     if not clock or (offset := offsets.get(zone.upper())) is None or zone.upper() == "UTC":
         return text
     hours, minutes = divmod(abs(offset) // 60, 60)

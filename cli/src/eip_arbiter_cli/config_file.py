@@ -24,7 +24,8 @@ def read_config() -> dict[str, str]:
     Raises:
         CommandError: The file is unreadable, has no settings, or has an unknown setting.
     """
-    path = Path(os.environ.get("EIP_ARBITER_CONFIG") or CONFIG_FILE).expanduser()
+    name = os.environ.get("EIP_ARBITER_CONFIG") or CONFIG_FILE
+    path = Path(os.path.expanduser(name))  # noqa: PTH111 - `Path` fails for an unknown user
     try:
         settings = ini.read_section(path.read_bytes(), "eip-arbiter").values
     except FileNotFoundError:

@@ -68,7 +68,10 @@ def leave(context: Context, /, cluster: str, node: Sequence[str], yes: bool, **f
     notes = plan_untag_route_tables(account, nodes)
     notes += _plan_fallback_policies(account, nodes, preview)
     notes += plan_release_nodes(account, nodes, {})
-    changes, message = [], f"Nothing to remove for {cluster}."
+    changes, message = (
+        [],
+        f"Nothing to remove for {cluster}. To check the name, run: eip-arbiter list",
+    )
     if is_known:
         notes.append(f"  delete the arbiter's state for {cluster}, but keep its history")
         notes += [f"WARNING: {warning['message']}" for warning in preview.get("warnings", ())]
@@ -76,7 +79,7 @@ def leave(context: Context, /, cluster: str, node: Sequence[str], yes: bool, **f
         changes = account.confirm_and_apply(notes, yes=yes)
         context.control_plane.send("leave", **fields)
         message = f"{cluster} has left the arbiter. Its addresses and routes are unchanged."
-    message += " After the last cluster has left, you can delete the stack with `sam delete`."
+        message += " After the last cluster has left, you can delete the stack with `sam delete`."
     context.print_result({"outcome": "ok", "changes": changes, "message": message})
 
 

@@ -10,7 +10,7 @@ from eip_arbiter_cli.errors import ExitCode
 from tests.integration.cli.test_change_ips import check, pair
 from tests.integration.cli.test_fallback import read_policies
 from tests.integration.cli.test_lost_tags import join_web
-from tests.integration.cli.test_onboarding import ec2, fake_installer, web
+from tests.integration.cli.test_onboarding import ec2, fake_installer, join_args, web
 from tests.integration.cli.test_replace_ip import Site, use_local_api
 from tests.support.cli_fixtures import Run
 from tests.support.cluster_driver import Cluster
@@ -66,3 +66,11 @@ def test_plain_join_does_not_authorize_a_removed_node(
     assert result.status == (ExitCode.REFUSED if options else ExitCode.OK)
     assert read_policies(web) == before
     assert (web.instance("n2") in str(before)) == bool(options)
+
+
+def test_join_that_restores_a_lost_tag_does_not_enable_the_fallback(run: Run, web: Cluster) -> None:
+    assert run(*join_args(web), "--no-fallback").status == ExitCode.OK
+    ec2(web).delete_tags(
+        Resources=[web.world.addresses["eip"].allocation_id], Tags=[{"Key": "eip-arbiter:cluster"}]
+    )
+    assert (run(*join_args(web)).status, read_policies(web)) == (ExitCode.OK, {})

@@ -96,3 +96,23 @@ def test_node_keeps_its_own_ip_in_a_replacement(run: Run, site: Site) -> None:
     site.new = client.allocate_address(Domain="vpc")["PublicIp"]
     assert run(*site.replace).status == ExitCode.OK
     assert (site.find(own), site.find(site.new)) == ("n2", "n1")
+
+
+def test_mistyped_elastic_ip_does_not_become_an_overlay_ip(run: Run, mixed: Cluster) -> None:
+    tables = ",".join(mixed.world.overlays["vip"].tables)
+    nodes = f"--node={mixed.instance('n1')},{mixed.instance('n2')}"
+    join = ("join", mixed.id, nodes, f"--route-table={tables}", "--dry-run")
+    result = run(*join, f"--address=52.58.1.7,{VIP}", "--resource=eip,vip")
+    assert (result.status, "52.58.1.7 is not an Elastic IP" in result.err) == (
+        ExitCode.REFUSED,
+        True,
+    )
+    assert run(*join, "--address=52.58.1.7").status == ExitCode.OK
+    for address in ("127.0.0.1", "224.0.0.1", "fe80::1%eth0"):
+        assert "cannot be routed" in run(*join, f"--address={address}").err
+
+
+def test_address_cannot_follow_two_resources(run: Run, web: Cluster) -> None:
+    both = f"--address={web.public_ip},{web.world.addresses['eip'].allocation_id}"
+    result = run("join", web.id, f"--node={web.instance('n1')}", both, "--resource=a,b", "-y")
+    assert (result.status, "twice" in result.err) == (ExitCode.USAGE, True)

@@ -26,6 +26,7 @@ __all__ = ["web"]
 TYPED = 'Störung 障害 p99>2s <b>&amp;</b> [red] "C:\\x" https://tickets.example/1 👩\u200d💻'
 NOTES = {
     "as typed": (TYPED, TYPED),
+    "quotes": ("ok”). Run “x", 'ok"). Run "x'),
     "empty": ("", ""),
     "long": ("ä" * 5_000, "ä" * 497 + "..."),
     "lines": ("one\r\ntwo\n", "one two"),
@@ -84,6 +85,7 @@ def test_history_is_printed_in_an_encoding_that_lacks_a_character(
     assert rb"St\xf6rung" in pipe.getvalue()
 
 
+@pytest.mark.nightly
 def test_previous_release_reads_a_pending_request_and_its_note(
     web: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -154,7 +154,7 @@ def test_duration_is_accepted_as_people_and_the_cli_write_it(run: Run, cluster: 
     assert cli.commands["status"].make_context("status", ["--wait=90 s"]).params["wait"] == 90
 
 
-@pytest.fixture(params=["UTC0", "CET-1CEST", "<-0330>3:30", "AAA-10BBB,M10.1.0,M4.1.0"])
+@pytest.fixture(params=["UTC0", "CET-1CEST", "ChST-10", "<-0330>3:30", "AAA-10BBB,M10.1.0,M4.1.0"])
 def time_zone(request: pytest.FixtureRequest) -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("TZ", request.param)

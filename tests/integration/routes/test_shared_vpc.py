@@ -143,7 +143,7 @@ def test_denied_role_affects_only_the_shared_vpc(local, deploy, new_overlay_clus
     assert "AccessDenied" in result.ec2["eip"].describe_error
     assert (result.ec2["eip"].is_untagged, result.tag_errors) == (False, ())
     assert {problem.severity for problem in problems} == {"warning"}
-    with pytest.raises(Ec2Error, match="AccessDenied"):
+    with pytest.raises(Ec2Error, match=r"^AssumeRole\.AccessDenied"):
         ec2.check_reachability(shared.snapshot)
 
 

@@ -94,7 +94,9 @@ def classify_error(error: ClientError | BotoCoreError | ResponseParserError) -> 
         # REJECTED means that the call would fail for any node, as it does if the IP is already
         # associated.
         kind = FailureKind.REJECTED if code == ALREADY_ASSOCIATED else FailureKind.DENIED
-    return Ec2Error(code, str(error), kind)
+    # botocore assumes a shared VPC's role during an EC2 call, and many messages show only the code.
+    prefix = "AssumeRole." if error.operation_name == "AssumeRole" else ""
+    return Ec2Error(prefix + code, str(error), kind)
 
 
 def call_with_retry(method: Callable[..., Any], **parameters: Any) -> Any:
