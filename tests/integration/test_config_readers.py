@@ -147,7 +147,15 @@ def test_unusual_value_keeps_its_meaning(text, name, value):
 
 
 @pytest.mark.parametrize(
-    "text", [CLEAN + PASSWORD, CLEAN + "proxy = me:s3 'cret@proxy:1", PASSWORD, CLEAN + "s3cret@p"]
+    "text",
+    [
+        CLEAN + PASSWORD,
+        CLEAN + "proxy = me:s3 'cret@proxy:1",
+        PASSWORD,
+        CLEAN + "s3cret@p",
+        CLEAN + "proxy = http://me:s3cret #1@proxy:1",
+        CLEAN + "proxy = http://proxy:1:me:s3cret",
+    ],
 )
 def test_agent_does_not_repeat_a_password(text, tmp_path):
     with pytest.raises(SettingsError) as caught:
@@ -157,9 +165,14 @@ def test_agent_does_not_repeat_a_password(text, tmp_path):
 
 @pytest.mark.parametrize("assignment", [PASSWORD.strip(), PASSWORD.strip().replace(" ", "")])
 def test_installer_does_not_repeat_a_password(assignment, install):
-    with pytest.raises(SystemExit, match=r"proxy\.example") as caught:
+    with pytest.raises(SystemExit, match=r"proxy\.example|proxy: the value") as caught:
         install.apply_settings(CLEAN.encode(), [assignment], reset=False)
     assert "cret" not in str(caught.value)
+
+
+def test_setting_on_the_line_of_the_section_is_not_dropped(tmp_path):
+    with pytest.raises(SettingsError, match=r"the line \[agent\] is missing before line"):
+        read_with_agent(CLEAN.replace("[agent]", "[agent] fallback = on").encode(), tmp_path)
 
 
 def test_installer_refuses_a_value_that_would_become_a_comment(install):
@@ -174,5 +187,5 @@ def test_remove_node_works_with_the_previous_agent(tmp_path):
         assert remove_agent(ORDINARY[name](CLEAN), tmp_path, old) == "removed"
     other = CLEAN.replace("web", "db").encode()
     assert remove_agent(other, tmp_path, old) == "The agent belongs to db, and was kept."
-    with pytest.raises(RefusalError, match=r"first: .*proxy: @proxy\.example"):
+    with pytest.raises(RefusalError, match=r"first: .*proxy: the value is not"):
         remove_agent((CLEAN + PASSWORD).encode(), tmp_path, old)

@@ -16,6 +16,8 @@ COMMENT_PREFIXES = ("#", ";")
 NEW_ENTRY = r"\[|(?!arn:|https?:)[\w-]+[^\S\n]*[=:]"
 """A pattern for the start of a section or a setting. An ARN or a URL is a value."""
 _INDENTATION = re.compile(rf"^[^\S\n]+(?={NEW_ENTRY})", re.MULTILINE)
+_HEADER = re.compile(r"\[(?P<header>.+)\](?!.*=)")
+"""A section's line. By default, the parser would ignore a setting that follows on that line."""
 
 
 class IniError(ValueError):
@@ -45,6 +47,7 @@ def decode(content: bytes) -> str:
 def read_section(content: bytes, name: str) -> Section:
     """Return the section of a file that has this lowercase name, or raise `IniError`."""
     parser = configparser.ConfigParser(interpolation=None, inline_comment_prefixes=COMMENT_PREFIXES)
+    parser.SECTCRE = _HEADER
     # The parser's own messages quote the lines, so they must not appear in a traceback either.
     try:
         parser.read_string(_INDENTATION.sub("", decode(content)))

@@ -20,6 +20,8 @@ import xml.etree.ElementTree as ET
 from collections.abc import Collection, Mapping
 from typing import Any
 
+from eip_contract.validation import NAME_PATTERN
+
 from eip_agent.cluster import ClusterError
 from eip_agent.config import DEFAULT_PATH, SettingsError, load_settings
 from eip_agent.pacemaker import manager, own_agents, runner
@@ -53,7 +55,8 @@ def check(plan: Plan, marker: Marker, config_path: str) -> None:
         for node in _list_possible_hosts(view, plan.followed[name]) - {marker.node}:
             tests.setdefault(node, []).append(test)
     for node in sorted(tests.keys() - members.keys()):
-        _warn_unchecked(node, "it is offline")
+        is_named = NAME_PATTERN.match(node)
+        _warn_unchecked(node, "it is offline" if is_named else "its name is not supported")
         del tests[node]
     if not tests:
         return
