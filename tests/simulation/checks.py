@@ -55,6 +55,7 @@ class Check(enum.Enum):
     STATUS_RECOVERS = "the status is ok, DOWN is resolved, and the agents are in the steady state"
     REQUEST_IS_RECORDED = "I9: the history has the author and the outcome of each stored request"
     FALLBACK_IS_RECORDED = "I13: the history names each node that has taken an IP"
+    RECORD_IS_TRUE = "each step and each figure in the record of a move agrees with what happened"
     REPLAY_CHANGES_NOTHING = "I5: old reports that are delivered again move no IP"
 
     # Deadlines, which apply to episodes with a single fault.

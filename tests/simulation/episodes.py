@@ -130,6 +130,7 @@ class _EpisodeRun:
             end()
         if is_recovered and self._await_steady_state():
             self._check_history()
+            world.records.check_history()
             self._check_replay()
         outcome.moves = max((world.observer.moves - moves_before).values(), default=0)
         outcome.grants = world.observer.grants - grants_before

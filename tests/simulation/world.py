@@ -36,6 +36,7 @@ from tests.simulation.model.pacemaker import Cib, Options, Pacemaker, Stack
 from tests.simulation.model.region import Region
 from tests.simulation.model.resource_agent import wait_for_ip
 from tests.simulation.plans import Episode, Plan
+from tests.simulation.records import RecordObserver
 from tests.simulation.safety import SafetyObserver
 from tests.support.agent.speedups import use_fast_copies
 
@@ -77,6 +78,7 @@ class World:
         self.region.ec2.extra_metadata_lag_seconds = plan.extra_metadata_lag_seconds
         self.region.ec2.on_change = self._on_association_changed
         self.observer = self.region.observer = SafetyObserver(self)
+        self.records = RecordObserver(self)
         self.nodes = self._create_cluster(plan.options)
         self.pacemaker = self.nodes[0].pacemaker
         self.route_tables = tuple(f"rtb-{number:017x}" for number in range(plan.route_tables))
@@ -105,6 +107,7 @@ class World:
         """Advance the time by one sample."""
         self.loop.run_until(self.loop.now + SAMPLE_SECONDS)
         self.observer.sample(SAMPLE_SECONDS)
+        self.records.sample()
 
     # What is true.
 

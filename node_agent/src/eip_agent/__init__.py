@@ -9,6 +9,7 @@ All knowledge is in one immutable `Snapshot`. Pure functions derive everything e
 
     cluster: What a cluster manager shows and can change. Start reading here.
     new_resources: Which resources were added to a service and have not run yet.
+    handover: The steps of a move, for the history.
     recovery: Whether a resource has recovered from a failure.
     snapshot: The data, and how long each condition has been true.
     report: What to report.

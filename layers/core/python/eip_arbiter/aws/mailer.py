@@ -146,7 +146,8 @@ def _format_section(notification: Notification, settings: Settings) -> str:
     )
     url = settings.runbook_url
     runbook_prefix = f"{url}#" if url else "EIP Arbiter's file docs/runbook.md, section "
-    lines = [detail["message"], detail["impact"] and f"Impact: {detail['impact']}"]
+    lines = [detail.get("summary"), detail["message"]]
+    lines.append(detail["impact"] and f"Impact: {detail['impact']}")
     if is_open:
         age_ms = detail["at_ms"] - detail["since_ms"]
         lines.append(
@@ -155,13 +156,14 @@ def _format_section(notification: Notification, settings: Settings) -> str:
     lines.append(f"Cause: {detail['details']}" if is_open else detail["details"])
     paragraphs = [
         "\n".join(filter(None, lines)),
+        "\n".join(detail.get("steps", ())),
         f"{detail['instruction']}:\n{detail['command']}",
         f"As of: {format_time(detail['at_ms'])}\nRunbook: {runbook_prefix}{detail['runbook']}",
     ]
     if is_open:
         silence_command = build_command(detail["key"], "silence", settings.cli_options)
         paragraphs.append(f"To silence this alert for a day:\n{silence_command}")
-    return "\n\n".join(paragraphs)
+    return "\n\n".join(filter(None, paragraphs))
 
 
 def _limit(texts: Sequence[str], noun: str) -> Sequence[str]:

@@ -86,4 +86,7 @@ def build_detail(notification: Notification, settings: Settings) -> dict[str, An
         # its name to put a link into an email, so any link is made unclickable.
         text_fields = ("message", "details", "impact", "instruction")
         detail |= {field: defang_links(detail[field]) for field in text_fields}
+        if "summary" in detail:
+            detail["summary"] = defang_links(detail["summary"])
+            detail["steps"] = [defang_links(step) for step in detail["steps"]]
     return detail

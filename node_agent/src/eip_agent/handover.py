@@ -1,0 +1,68 @@
+"""Notes the steps by which a service leaves the holder of its IP. They are only for the history.
+
+Pacemaker forgets a loss of contact once it has fenced the node, so the steps accumulate until the
+holder serves again. They begin only after this agent has seen the holder serve, because an agent
+that starts later would see each step immediately, however long ago it happened.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from eip_contract.history import Milestone
+from eip_contract.report import FencingState, NodeState
+from eip_contract.service import INTERRUPTED_STATES, ServiceState
+
+from eip_agent.cluster import Cluster, Service
+
+_FAILURE_SECONDS = 5.0
+"""How far a recorded failure can be from the start of an interruption that it has caused."""
+
+
+class Holder(NamedTuple):
+    """The holder of an IP as this node sees it. It can be this node.
+
+    Attributes:
+        name: The holder's name in Pacemaker.
+        state: The state of the service there.
+        is_lost: Whether the holder is unreachable.
+    """
+
+    name: str
+    state: ServiceState
+    is_lost: bool
+
+
+def list_steps(
+    cluster: Cluster, service: Service, holder: Holder, seen: Mapping[Milestone, float], now: float
+) -> set[Milestone]:
+    """Return the steps so far. `seen` has the age of each earlier one, and `now` is a Unix time."""
+    if cluster.state == NodeState.OFFLINE and holder.name != cluster.node_name:
+        return set()
+    if not cluster.is_joined or holder.state == ServiceState.UNKNOWN:
+        return set(seen)
+    is_unclean = holder.name in cluster.unclean
+    if not (holder.is_lost or is_unclean or holder.state in INTERRUPTED_STATES):
+        return {Milestone.SERVED}
+    # A third node can serve with its fallback, although the arbiter still names the old holder.
+    active = set(service.active_on)
+    if not seen or (active and active.isdisjoint((holder.name, cluster.node_name))):
+        return set()
+    # Pacemaker shows the service as stopped on every node that is not a member.
+    was_lost = not seen.keys().isdisjoint((Milestone.LOST, Milestone.UNCLEAN))
+    is_visible = not (holder.is_lost or is_unclean or was_lost)
+    is_stopping = holder.state == ServiceState.STOPPING
+    began_at = now - max(seen.get(Milestone.STOPPING, 0), seen.get(Milestone.STOPPED, 0))
+    failures = service.failures.get(holder.name, ())
+    steps = {
+        Milestone.LOST: holder.is_lost,
+        Milestone.FAILED: is_visible
+        and any(abs(each.failed_at - began_at) < _FAILURE_SECONDS for each in failures),
+        Milestone.STOPPING: is_visible and is_stopping and Milestone.STOPPED not in seen,
+        Milestone.STOPPED: is_visible and not is_stopping,
+        Milestone.UNCLEAN: is_unclean,
+        Milestone.FENCED: Milestone.UNCLEAN in seen
+        and cluster.fencing.get(holder.name) == FencingState.CLEAN,
+    }
+    return {*seen, *(step for step, is_true in steps.items() if is_true)}
