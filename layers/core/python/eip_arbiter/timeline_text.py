@@ -6,6 +6,8 @@ from eip_contract.history import HistoryEntry, Milestone, Timeline
 
 from eip_arbiter.text import format_duration, format_time
 
+_PROMPT_MS = 4_000
+"""A later confirmation suggests that EC2's response to an earlier call was slow or lost."""
 _STEPS = {
     Milestone.CLAIMED: "{old} last reported the resource as running",
     Milestone.LOST: "{new} saw {old} as unreachable",
@@ -64,7 +66,15 @@ def _describe_length(timeline: Timeline) -> str:
     if duration_ms is None:
         duration_ms = arrived_at_ms - timeline.since_ms
         extras.append("any time until the service had started")
-    return ", plus ".join([f"Interrupted for about {_round(max(1000, duration_ms))}", *extras])
+    length = f"{'up to' if is_upper_bound(timeline) else 'about'} {_round(max(1000, duration_ms))}"
+    return ", plus ".join([f"Interrupted for {length}", *extras])
+
+
+def is_upper_bound(timeline: Timeline) -> bool:
+    """Return True if the figure ends with a confirmation that can be much later than the move."""
+    times = timeline.times_ms
+    known_at_ms = max(times.get(Milestone.MOVED, 0), times.get(Milestone.SERVING, 0))
+    return times.get(Milestone.ARRIVED, 0) - known_at_ms > _PROMPT_MS
 
 
 def _round(ms: int) -> str:
