@@ -78,7 +78,9 @@ class AddressHealth:
         if observed.state == ServiceState.UNKNOWN and has_ip:
             return "unknown"
         if observed.state == ServiceState.RUNNING:
-            return "active" if has_ip else "running without IP"
+            # A running service that does not serve clients has not received its IP, or has lost it.
+            is_active = has_ip and self.availability.verdict != "no"
+            return "active" if is_active else "running without IP"
         return self._describe_inactive_role(node, observed)
 
     def _describe_inactive_role(self, node: Node, observed: ServiceObservation) -> str:
