@@ -30,6 +30,12 @@ from selenium.webdriver.common.keys import Keys
 from tests import ROOT
 from tests.support.builders import node_report
 from tests.support.chromium import chromium
+from tests.support.dashboard_states import (
+    LONG_CLUSTER,
+    LONG_NODES,
+    STATES,
+    build_fleet_with_long_names,
+)
 from tests.support.fake_fleet import build_fleet, build_healthy_clusters, build_unhealthy_clusters
 from tests.support.prerequisites import require
 from tests.support.screenshots import show
@@ -173,6 +179,63 @@ def test_pages_fit_window_and_unhealthy_clusters_are_visible_without_scrolling(
             last = browser.find_elements(By.CSS_SELECTOR, "td .warn.state, td .bad.state")[-1]
             assert last.text == "at risk"
             assert last.rect["y"] < size[1]
+
+
+BOTH_SIZES = pytest.mark.parametrize("size", [PHONE, DESKTOP], ids=["phone", "desk"])
+CLIPPED_TEXT_SCRIPT = """
+return [...document.querySelectorAll(".eip, .eip div, .eip td, .eip p")]
+  .filter((each) => each.clientWidth && each.scrollWidth > each.clientWidth + 1)
+  .map((each) => each.textContent.slice(0, 80))
+"""
+
+
+@BOTH_SIZES
+@pytest.mark.parametrize(
+    ("state", "expected", "false_claim"),
+    [
+        ("table unreadable", "It is unknown whether the services run", "keep running"),
+        ("after a failover", "Ongoing for at least 7 s.", "Started"),
+        ("all nodes silent", "n1 (last known)", "Down for"),
+        ("unknown cluster", "knows no cluster with that name", "at risk"),
+        ("move in progress", "A move of 203.0.113.10 to n2 is in progress.", "EC2"),
+        ("Corosync stopped after the service", "run as root on n1", "run as root on n2"),
+    ],
+)
+def test_page_shows_what_is_known_and_no_false_claim(
+    browser: Chrome,
+    tmp_path: Path,
+    *,
+    size: tuple[int, int],
+    state: str,
+    expected: str,
+    false_claim: str,
+) -> None:
+    show(browser, STATES[state], tmp_path, size=size, cluster="web")
+    assert expected in text(browser)
+    assert false_claim not in text(browser)
+
+
+@BOTH_SIZES
+def test_no_state_has_text_that_is_cut_off(
+    browser: Chrome, tmp_path: Path, size: tuple[int, int]
+) -> None:
+    for state, fleet in STATES.items():
+        for cluster in ("", "web"):
+            show(browser, fleet, tmp_path, size=size, cluster=cluster)
+            assert browser.execute_script(CLIPPED_TEXT_SCRIPT) == [], (state, cluster)
+
+
+@pytest.mark.parametrize("width", [320, PHONE[0], 700, 910, 1120, DESKTOP[0]])
+@pytest.mark.parametrize("cluster", ["", LONG_CLUSTER], ids=["overview", "cluster"])
+def test_long_names_are_complete_and_leave_room_for_the_problem(
+    browser: Chrome, tmp_path: Path, width: int, cluster: str
+) -> None:
+    show(browser, build_fleet_with_long_names(), tmp_path, size=(width, 900), cluster=cluster)
+    assert fits_window(browser)
+    assert browser.execute_script(CLIPPED_TEXT_SCRIPT) == []
+    assert all(name in text(browser) for name in (LONG_CLUSTER, *LONG_NODES))
+    problem = browser.find_element(By.CSS_SELECTOR, ".clusters td:last-child, .problem")
+    assert problem.rect["width"] >= max(230, width / 4)
 
 
 def test_markup_from_node_is_shown_as_text_in_browser(browser: Chrome, tmp_path: Path) -> None:

@@ -68,7 +68,7 @@ def test_form_fields_reach_the_function_as_in_cloudwatch(
     server: WidgetServer,
 ) -> None:
     query = urlencode({"forms": '{"shown": "web"}'})
-    assert "its state cannot be read" in send_request(server, f"/?{query}")[1]
+    assert "knows no cluster with that name" in send_request(server, f"/?{query}")[1]
     query = urlencode({"forms": '{"shown": "web"}', "call": '{"cluster": ""}'})
     assert "A cluster appears within a minute" in send_request(server, f"/?{query}")[1]
     for invalid in ("[1]", "{", '"web"'):
