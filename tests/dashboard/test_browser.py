@@ -36,7 +36,12 @@ from tests.support.dashboard_states import (
     STATES,
     build_fleet_with_long_names,
 )
-from tests.support.fake_fleet import build_fleet, build_healthy_clusters, build_unhealthy_clusters
+from tests.support.fake_fleet import (
+    build_fleet,
+    build_fleet_after_failover,
+    build_healthy_clusters,
+    build_unhealthy_clusters,
+)
 from tests.support.prerequisites import require
 from tests.support.screenshots import show
 from tools.lab.demo.server import WidgetServer
@@ -236,6 +241,17 @@ def test_long_names_are_complete_and_leave_room_for_the_problem(
     assert all(name in text(browser) for name in (LONG_CLUSTER, *LONG_NODES))
     problem = browser.find_element(By.CSS_SELECTOR, ".clusters td:last-child, .problem")
     assert problem.rect["width"] >= max(230, width / 4)
+
+
+@BOTH_SIZES
+def test_move_in_the_history_leads_with_its_interruption(
+    browser: Chrome, tmp_path: Path, size: tuple[int, int]
+) -> None:
+    show(browser, build_fleet_after_failover(), tmp_path, size=size)
+    event = browser.find_element(By.CSS_SELECTOR, ".history td:last-child")
+    summary, message = event.text.splitlines()
+    assert summary.startswith("Interrupted for about 36 s: n1 became unreachable")
+    assert message.startswith("n2 gets 203.0.113.10")
 
 
 def test_markup_from_node_is_shown_as_text_in_browser(browser: Chrome, tmp_path: Path) -> None:
