@@ -5,19 +5,21 @@ from __future__ import annotations
 import http.client
 import socket
 import struct
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Any
 from urllib.parse import urlencode
 
 import pytest
 
 from tests import ROOT
+from tests.support.recording_cluster import RecordingCluster
 from tools.lab.cluster.protocol import ClusterError
 from tools.lab.demo.client import describe_client
 from tools.lab.demo.fault_panel import FaultPanel
 from tools.lab.demo.server import WidgetServer
 from tools.lab.demo.widget import render_with_forms, sanitize_widget
 from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.runtime import Invocation
 from tools.lab.timeline import Event
 
 
@@ -75,13 +77,14 @@ def test_form_fields_reach_the_function_as_in_cloudwatch(
         assert send_request(server, f"/?{urlencode({'forms': invalid, 'call': invalid})}")[0] == 200
 
 
-@pytest.mark.parametrize("token", ["", "wrong"])
+@pytest.mark.parametrize("token", ["", "wrong", "wröng"])
 def test_post_without_the_csrf_token_is_rejected(server: WidgetServer, token: str) -> None:
     assert send_request(server, "/break", switch="partition", token=token)[0] == 403
 
 
 def test_request_with_a_foreign_host_header_is_rejected(server: WidgetServer) -> None:
     assert send_request(server, host="evil.example")[0] == 403
+    assert send_request(server, "/status", host="evil.example")[0] == 403
     assert send_request(server, "/break", host="evil.example", token=server.token)[0] == 403
 
 
@@ -125,37 +128,33 @@ def test_sanitizer_removes_markup_that_cloudwatch_removes(markup: str, removed: 
     assert "x()" not in render_with_forms(widget, "arn:widget", hidden_fields={})
 
 
-class RecordingCluster:
-    """A fake cluster that records the calls to its methods."""
-
-    nodes = ("n1", "n2")
-
-    def __init__(self) -> None:
-        self.calls: list[str] = []
-
-    def __getattr__(self, method: str) -> Callable[..., None]:
-        return lambda *arguments: self.calls.append(" ".join([method, *arguments]))
-
-
-def test_fault_panel_injects_and_repairs_faults() -> None:
+def test_fault_panel_sets_the_named_state_once_and_in_order() -> None:
     nodes: Any = RecordingCluster()
     panel = FaultPanel(nodes)
-    before = [switch.name for switch in panel.list_switches()]
-    for name in (*before, "corosync n1", "partition", "power n1", "no such switch"):
-        panel.press(name)
-    panel.close(wait=True)
-    assert sorted(nodes.calls) == sorted(
-        [
-            "partition n2", "heal", "power_off n1", "power_on n1", "power_off n2",
-            "block_aws n1 blackhole", "block_aws n2 blackhole",
-        ]
-    )  # fmt: skip
+    names = [switch.name for switch in panel.list_switches()]
+    for name in (*names, *names):
+        panel.set_fault(name, is_active=True)
+    for name in ("corosync n1", "partition", "partition", "power n1", "power n1", "corosync n1"):
+        panel.set_fault(name, is_active=False)
+    panel.close()
+    assert nodes.calls == [
+        "power_off n1", "block_aws n1 blackhole", "power_off n2", "block_aws n2 blackhole",
+        "partition n2", "heal", "power_on n1",
+    ]  # fmt: skip
     assert panel.active_faults == {"aws n1", "aws n2", "power n2"}
-    assert "corosync n2" in before
-    assert "corosync n2" not in [switch.name for switch in panel.list_switches()]
 
 
-def test_fault_panel_keeps_the_error_of_a_failed_action() -> None:
+def test_power_cycle_ends_a_stop_of_corosync() -> None:
+    nodes: Any = RecordingCluster()
+    panel = FaultPanel(nodes)
+    for name, is_active in (("corosync n1", True), ("power n1", True), ("power n1", False)):
+        panel.set_fault(name, is_active=is_active)
+    panel.close()
+    assert nodes.calls == ["stop n1", "power_off n1", "power_on n1"]
+    assert panel.active_faults == set()
+
+
+def test_fault_panel_keeps_the_error_and_the_state_after_a_failed_action() -> None:
     nodes: Any = RecordingCluster()
 
     def heal() -> None:
@@ -163,9 +162,44 @@ def test_fault_panel_keeps_the_error_of_a_failed_action() -> None:
 
     nodes.heal = heal
     panel = FaultPanel(nodes, active_faults={"partition"})
-    panel.press("partition")
-    panel.close(wait=True)
-    assert panel.error == "timed out: n1 has stopped"
+    panel.set_fault("partition", is_active=False)
+    panel.close()
+    assert panel.error == '"Repair the network" failed: timed out: n1 has stopped'
+    assert panel.active_faults == {"partition"}
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"switch": "partition"},
+        {"switch": "partition", "set": "x"},
+        {"switch": "x", "set": "inject"},
+    ],
+)
+def test_post_without_a_known_switch_and_state_changes_nothing(
+    server: WidgetServer, fields: dict[str, str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    nodes: Any = RecordingCluster()
+    monkeypatch.setattr(server, "fault_panel", FaultPanel(nodes))
+    assert send_request(server, "/break", token=server.token, **fields)[0] == 400
+    assert nodes.calls == []
+
+
+def test_crash_of_the_function_is_shown_as_text_without_a_traceback(
+    server: WidgetServer, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
+) -> None:
+    error = {"errorType": "KeyError", "errorMessage": "<b>x"}
+    crash = Invocation("ReadOnlyApi", "id", b"{}", None, error, False, 0.0, 0.0, ())
+    monkeypatch.setattr(server.aws.functions, "invoke", lambda *_arguments, **_options: crash)
+    status, page = send_request(server)
+    assert status == 200
+    assert "function failed with KeyError: &lt;b&gt;x" in page
+    assert "Traceback" not in capfd.readouterr().err
+
+
+def test_lambda_without_a_response_is_named_on_the_page(server: WidgetServer) -> None:
+    server.aws.faults.set("refuse", service="lambda", times=1)
+    assert "Lambda did not respond." in send_request(server)[1]
 
 
 def test_closed_tab_causes_no_traceback(

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 
 from tools.lab.cluster.protocol import ClusterError
+from tools.lab.demo.lambda_outage import LambdaOutage
 from tools.lab.demo.results import Result
 from tools.lab.deployment import (
     CLUSTER_ID,
@@ -346,8 +347,8 @@ def _block_aws_on_all_nodes(demo: Demo) -> None:
 
 def _power_off_while_arbiter_is_down(demo: Demo) -> None:
     demo.announce_fault(f"Lambda fails, and {demo.active} loses power")
-    outage = demo.aws.faults.set("error", service="lambda", status=503)
-    demo.aws.functions.async_queue_stalled = True  # EventBridge invokes without an API call.
+    outage = LambdaOutage(demo.aws)
+    outage.begin()
     try:
         demo.cluster.power_off(demo.active)
         demo.expect_takeover()
@@ -357,8 +358,7 @@ def _power_off_while_arbiter_is_down(demo: Demo) -> None:
         demo.log(f"The arbiter did not respond, so {demo.standby} has moved the IP itself")
         time.sleep(_OUTAGE_SECONDS)
     finally:
-        outage.clear()
-        demo.aws.functions.async_queue_stalled = False
+        outage.end()
     demo.log("Lambda works again")
     demo.expect_one_move("fallback")
     demo.log(f"The arbiter has recorded that move. {demo.active} is powered on again")

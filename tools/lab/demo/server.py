@@ -12,9 +12,11 @@ from typing import TYPE_CHECKING, Any, Self
 from urllib.parse import parse_qs, urlencode, urlsplit
 
 from tools.lab.demo.client import describe_client
+from tools.lab.demo.dashboard import FUNCTION, DashboardError, fetch_markup, remove_overview_link
 from tools.lab.demo.fault_panel import FaultPanel
-from tools.lab.demo.pages import PageState, render_dashboard
-from tools.lab.demo.widget import sanitize_widget
+from tools.lab.demo.lambda_outage import LambdaOutage
+from tools.lab.demo.pages import PageState, render_dashboard, render_status
+from tools.lab.demo.widget import Widget, sanitize_widget
 from tools.lab.emulator.server import explain_bind_errors
 
 if TYPE_CHECKING:
@@ -48,7 +50,7 @@ class WidgetServer(http.server.ThreadingHTTPServer):
             super().__init__((LOOPBACK, port), _Handler)
         self.aws, self._timeline = aws, timeline
         self.token = secrets.token_urlsafe()
-        self.fault_panel = FaultPanel(cluster) if cluster else None
+        self.fault_panel = FaultPanel(cluster, LambdaOutage(aws)) if cluster else None
         self._thread = threading.Thread(target=self.serve_forever, daemon=True)
 
     @property
@@ -75,13 +77,22 @@ class WidgetServer(http.server.ThreadingHTTPServer):
             _parse_json_object(state.forms) if self.aws.assumptions.widgets_receive_forms else {}
         )
         context = {"theme": state.theme, "forms": {"all": forms}, "params": {}}
-        markup = self.aws.invoke("ReadOnlyApi", {**payload, "widgetContext": context}).result
-        widget = sanitize_widget(str(markup))
-        state = PageState(state.token, state.dark, json.dumps(widget.get_form_fields()))
-        arn = self.aws.functions.get("ReadOnlyApi").spec.arn
-        timeline = self._timeline
-        client = describe_client(timeline.since(0, "client"), time.monotonic()) if timeline else ""
+        widget: Widget | DashboardError
+        try:
+            widget = sanitize_widget(fetch_markup(self.aws, {**payload, "widgetContext": context}))
+        except DashboardError as error:
+            widget = error
+        else:
+            state = PageState(state.token, state.dark, json.dumps(widget.get_form_fields()))
+            if self.fault_panel:  # The panel's cluster is the only one.
+                remove_overview_link(widget)
+        arn, client = self.aws.functions.get(FUNCTION).spec.arn, self.describe_client()
         return render_dashboard(widget, arn, state, self.fault_panel, nonce, client=client)
+
+    def describe_client(self) -> str:
+        """Return what the client sees now, or an empty string if there is no client."""
+        timeline = self._timeline
+        return describe_client(timeline.since(0, "client"), time.monotonic()) if timeline else ""
 
     def handle_error(self, request: Any, client_address: Any) -> None:
         """Print the exception, unless the user has closed the tab during a request."""
@@ -96,7 +107,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         """Suppress the access log."""
 
     def do_GET(self) -> None:
-        """Serve the dashboard page."""
+        """Serve the page, or only its parts that need no Lambda function."""
         url = urlsplit(self.path)
         if not self._is_local():
             self._send(403, "Forbidden: use 127.0.0.1 or localhost")
@@ -107,29 +118,34 @@ class _Handler(http.server.BaseHTTPRequestHandler):
                 _parse_json_object(fields.get("call", "")), self._parse_state(fields), nonce
             )
             self._send(200, page, nonce)
+        elif url.path == "/status":
+            panel, client = self.server.fault_panel, self.server.describe_client()
+            self._send(200, render_status(self._parse_state({}), panel, client))
         else:
             self._send(404, "Page not found")
 
     def do_POST(self) -> None:
-        """Toggle a fault."""
-        length = min(int(self.headers.get("Content-Length") or 0), _MAX_BODY_BYTES)
+        """Inject or repair a fault."""
+        header = self.headers.get("Content-Length", "")
+        length = min(int(header), _MAX_BODY_BYTES) if header.isdecimal() else 0
         form = parse_qs(self.rfile.read(length).decode("utf-8", "replace"))
         fields = {name: values[0] for name, values in form.items()}
         state = self._parse_state(fields)
         if not self._is_local() or not secrets.compare_digest(
-            fields.get("token", ""), self.server.token
+            fields.get("token", "").encode(), self.server.token.encode()
         ):
             self._send(403, "Forbidden: reload the demo page and try again")
             return
-        if self.path == "/break" and self.server.fault_panel:
-            self.server.fault_panel.press(fields.get("switch", ""))
+        panel, name, action = self.server.fault_panel, fields.get("switch", ""), fields.get("set")
+        if self.path != "/break" or not panel:
+            self._send(404, "Page not found")
+        elif action in {"inject", "repair"} and name in {s.name for s in panel.list_switches()}:
+            panel.set_fault(name, is_active=action == "inject")
             self.send_response(303)
-            self.send_header(
-                "Location", f"/?{urlencode({'theme': state.theme, 'forms': state.forms})}"
-            )
+            self.send_header("Location", f"/?{urlencode(state.get_view_fields())}")
             self.end_headers()
         else:
-            self._send(404, "Page not found")
+            self._send(400, "Unknown button: reload the demo page and try again")
 
     def _parse_state(self, fields: dict[str, str]) -> PageState:
         dark = fields.get("theme") == "dark"

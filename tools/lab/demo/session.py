@@ -9,11 +9,13 @@ import tempfile
 import threading
 from collections.abc import Iterator, Sequence
 from pathlib import Path
+from typing import Any
 
 from tools.lab.demo.results import Result, align_columns, format_measurements, format_verdict
 from tools.lab.demo.scenarios import SCENARIOS, Demo
 from tools.lab.demo.server import LOOPBACK, WidgetServer
 from tools.lab.deployment import CLUSTER_ID, ROOT, Deployment, simulated_deployment
+from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.server import explain_bind_errors
 from tools.lab.mailbox import print_alerts
 from tools.lab.timeline import Timeline, Verbosity
@@ -84,6 +86,12 @@ def _format_summary(results: Sequence[Result]) -> str:
     return align_columns(rows)
 
 
+def _try_invoke(aws: AwsEmulator, function: str, payload: dict[str, str]) -> dict[str, Any]:
+    """Return a function's response, or an empty dictionary if it failed or timed out."""
+    invocation = aws.invoke(function, payload)
+    return {} if invocation.error else invocation.result or {}
+
+
 def serve(port: int, aws_port: int) -> None:
     """Serve the dashboard and the emulated AWS API until the process is interrupted."""
     # Report a busy port now, before the slow start of the cluster.
@@ -98,7 +106,7 @@ def serve(port: int, aws_port: int) -> None:
             active = deployment.world.holder()
             if active not in deployment.running_on():
                 return False
-            is_healthy = (aws.invoke("Api", doctor).result or {}).get("outcome") == "ok"
+            is_healthy = _try_invoke(aws, "Api", doctor).get("outcome") == "ok"
             # A slow start can leave n2 active, but the tutorial and the samples expect n1.
             if is_healthy and active != "n1":
                 aws.invoke("Api", {"action": "failover", "cluster": CLUSTER_ID, "target": "n1"})
@@ -112,7 +120,7 @@ def serve(port: int, aws_port: int) -> None:
         # The dashboard lists a cluster only after a reconciler run has checked it. A run can fail,
         # and it is skipped while another run is in progress.
         deployment.cluster.wait_until(
-            lambda: bool((aws.invoke("Reconciler", {}).result or {}).get("clusters")),
+            lambda: bool(_try_invoke(aws, "Reconciler", {}).get("clusters")),
             "the reconciler has checked the cluster",
             _READY_TIMEOUT_SECONDS,
         )
