@@ -34,6 +34,7 @@ REQUESTS = st.fixed_dictionaries(
         "node": st.sampled_from(["n1", "n2", "n9", None, []]),
         "limit": st.sampled_from([1, 10, 0, 101, "all", None, 1.5]),
         "dry_run": st.sampled_from([True, False, "yes", None]),
+        "since": st.sampled_from(["2h", "9:00 UTC", "0001-01-01T00:00+23:59", "soon", 7, ""]),
         "until": st.sampled_from(["2026-11-22T23:00:00Z", "9999-12-31T00:00:00Z", "soon", 7, ""]),
         "minutes": st.sampled_from([0, 1, 5, -1, 10**9, 1.5, "5", None]),
         "request_id": st.sampled_from(["ops-1", "ops-2", "", "x" * 300, None]),

@@ -11,25 +11,17 @@ import os
 import re
 import time
 from collections.abc import Callable, Mapping
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
 import click
-from eip_contract import pasted
+from eip_contract import durations, pasted
 
-_SECONDS_PER_UNIT = {
-    name: seconds
-    for seconds, names in (
-        (1, "s sec secs second seconds"),
-        (60, "m min mins minute minutes"),
-        (3_600, "h hr hrs hour hours"),
-        (86_400, "d day days"),
-        (604_800, "w week weeks"),
-    )
-    for name in names.split()
-}
-_DURATION_PART = re.compile(r"\s*([0-9]{1,9}(?:\.[0-9]+)?)\s*([A-Za-z]+)\s*")
-"""A number and its unit. A duration such as `1h30m` has several parts."""
+_TIME_WITHOUT_ZONE = re.compile(
+    r"(?P<date>[0-9]{4}-[0-9-]{5})?[ T]?(?:(?P<hour>[0-9]{1,2})(?P<rest>:[0-9:]+))?"
+)
+"""A date, a time of day, or both."""
 _NORMALIZERS: Mapping[str, Callable[[str], str]] = {
     **dict.fromkeys(("address", "replace"), pasted.normalize_address),
     **dict.fromkeys(("node", "target", "route_table"), pasted.normalize_id),
@@ -70,14 +62,9 @@ def keep_text(_context: click.Context, _parameter: click.Parameter, value: Any) 
 
 def _parse_seconds(text: str) -> int:
     """Convert a duration such as "2h", "30 min" or "1h30m" to seconds."""
-    # An upper-case M could mean months.
-    parts = [
-        (float(number), _SECONDS_PER_UNIT.get(unit if unit == "M" else unit.lower(), 0))
-        for number, unit in _DURATION_PART.findall(text)
-    ]
-    if not parts or _DURATION_PART.sub("", text) or not all(unit for _, unit in parts):
+    if (seconds := durations.parse_seconds(text)) is None:
         raise click.BadParameter(f"{text!r} is not a duration such as 30m, 2h or 7d.")
-    return round(sum(number * unit for number, unit in parts))
+    return seconds
 
 
 class Seconds(click.IntRange):
@@ -85,7 +72,7 @@ class Seconds(click.IntRange):
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         """Return the seconds."""
-        has_unit = isinstance(value, str) and _DURATION_PART.search(value)
+        has_unit = isinstance(value, str) and durations.DURATION_PART.search(value)
         return super().convert(_parse_seconds(value) if has_unit else value, param, ctx)
 
 
@@ -95,14 +82,23 @@ def parse_minutes(_context: click.Context, _parameter: click.Parameter, value: A
 
 
 def parse_time(_context: click.Context, _parameter: click.Parameter, value: Any) -> str | None:
-    """Replace the local time zone's name, which the CLI prints, with its offset from UTC.
+    """Give a local time its offset from UTC, and return any other text unchanged.
 
-    The arbiter parses the result. It cannot resolve such a name, because the names are ambiguous.
+    A time is local if it has no time zone, or the local zone's name, which the CLI prints. The
+    arbiter parses the result. It cannot resolve such a name, because the names are ambiguous.
     """
     if value is None:
         return None
     if not (text := str(value).strip()):
         raise click.BadParameter("the value is empty.")
+    if match := _TIME_WITHOUT_ZONE.fullmatch(text):
+        date = match["date"] or time.strftime("%Y-%m-%d")
+        clock = f"{match['hour'] or '':0>2}{match['rest'] or ':00'}"
+        try:
+            local = datetime.fromisoformat(f"{date}T{clock}").astimezone()
+        except (ValueError, OverflowError, OSError) as error:
+            raise click.BadParameter(f"{text!r} is not a valid time.") from error
+        return (local if match["date"] else local.timetz()).isoformat()
     clock, _, zone = text.rpartition(" ")
     offsets = {time.tzname[1].upper(): -time.altzone, time.tzname[0].upper(): -time.timezone}
     if not clock or (offset := offsets.get(zone.upper())) is None or zone.upper() == "UTC":

@@ -1,4 +1,4 @@
-"""Measures the downtime that a TCP client sees, for `switchover --probe`.
+"""Measures the gaps in the connections to a TCP port, for `switchover --probe`.
 
 The probe starts connection attempts at a fixed rate, without waiting for earlier attempts. Dropped
 packets therefore yield the same precision as refused connections. A gap is the time between two
@@ -38,6 +38,11 @@ _STABLE_SECONDS = 3.0
 """How long connections must keep succeeding before the port counts as reachable."""
 _RECOVERY_TIMEOUT_SECONDS = 45.0
 """How long after the end of a failover request the port may take to become reachable."""
+_CAVEAT = (
+    "Clients can lose more time than this gap, because a demoted database or a proxy\n"
+    "accepts connections without serving."
+)
+"""What the probe cannot see. It follows every result, and fits a terminal of 80 columns."""
 
 
 class Probe:
@@ -117,7 +122,7 @@ class Probe:
             "address": self._ip,
             "port": self._port,
             "longest_gap_seconds": round(gap, 1),
-            "message": f"Longest gap in connections to {self}: {gap:.1f} s{suffix}.",
+            "message": f"Longest gap in connections to {self}: {gap:.1f} s{suffix}.\n{_CAVEAT}",
         }
 
     def _connect(self) -> str | None:

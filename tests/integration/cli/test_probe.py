@@ -13,7 +13,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from eip_arbiter_cli import moves, probe
+from eip_arbiter_cli import interruption, moves, probe
 from eip_arbiter_cli.client import ControlPlane
 from eip_arbiter_cli.errors import CommandError, ExitCode
 from eip_arbiter_cli.probe import Probe
@@ -48,6 +48,7 @@ def short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(probe, "_PROPAGATION_SECONDS", 0.0)
     monkeypatch.setattr(probe, "_STABLE_SECONDS", 0.2)
     monkeypatch.setattr(moves, "_SETTLE_TIMEOUT_SECONDS", 0.0)
+    monkeypatch.setattr(interruption, "_TIMEOUT_SECONDS", 0.0)
 
 
 @pytest.fixture
