@@ -119,6 +119,14 @@ def trust_any_disk(storage_class: Any) -> Any:
     return create
 
 
+def add_fencing(build: Any) -> Any:
+    def patched(context: Any, step: Any) -> Any:
+        timeline = build(context, step)
+        return replace(timeline, was_fenced=True, times_ms={"fenced": context.now_ms})
+
+    return patched
+
+
 def forget_move(record_arrival: Any) -> Any:
     return lambda snapshot, name, _: record_arrival(snapshot, name, 0)
 
@@ -135,6 +143,11 @@ Defect = tuple[dict[str, Patch], tuple[Fault, ...], set[Check]]
 """The patches of a defect, the faults that reveal it, and the checks that must then fail."""
 
 DEFECTS: dict[str, Defect] = {
+    "a record states fencing that did not happen": (
+        {"eip_arbiter.timeline.build_timeline": add_fencing},
+        STANDBY,
+        {Check.RECORD_IS_TRUE},
+    ),
     "a grant keeps the term": (
         {f"{STEPS}._grant": keep_term},
         STANDBY,

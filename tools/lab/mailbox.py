@@ -19,6 +19,8 @@ from tools.lab.emulator.cloud import AwsEmulator
 
 _POLL_INTERVAL_SECONDS = 0.5
 
+_SUMMARY = re.compile(r"^(Interrupted for|The length of the interruption) .*\n")
+
 
 @dataclass(frozen=True)
 class Email:
@@ -34,8 +36,9 @@ class Email:
 
     @property
     def headlines(self) -> list[str]:
-        """The first line of each section. One email can contain several notifications."""
-        return [section.partition("\n")[0] for section in self.text.split("\n\n----\n\n")]
+        """The message of each notification in the email. A move's summary precedes its message."""
+        sections = (_SUMMARY.sub("", each) for each in self.text.split("\n\n----\n\n"))
+        return [section.partition("\n")[0] for section in sections]
 
     def format_quotation(self) -> str:
         """Return the subject and the text, indented for a terminal."""

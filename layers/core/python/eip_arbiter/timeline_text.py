@@ -10,6 +10,7 @@ _PROMPT_MS = 4_000
 """A later confirmation suggests that EC2's response to an earlier call was slow or lost."""
 _STEPS = {
     Milestone.CLAIMED: "{old} last reported the resource as running",
+    Milestone.BROKEN: "{old} became unreachable, as estimated from Corosync's token timeout",
     Milestone.LOST: "{new} saw {old} as unreachable",
     Milestone.FAILED: "Pacemaker showed a failure of the service on {old}",
     Milestone.STOPPING: "Pacemaker was stopping the service on {old}",

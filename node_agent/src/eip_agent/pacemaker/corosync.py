@@ -62,6 +62,20 @@ def read_quorum_mode() -> QuorumMode:
     return QuorumMode.TWO_NODE if "2Node" in flags[1].split() else QuorumMode.MAJORITY
 
 
+def read_detection_seconds(*, has_links: bool) -> float:
+    """Return how long it typically takes to see that a node is unreachable, or 0 if unknown.
+
+    By the defaults in corosync.conf(5), a link is down after a quarter to a half of the token
+    timeout. A new membership needs the token timeout and the consensus timeout.
+    """
+    try:
+        output = runner.run("corosync-cmapctl", "-g", "runtime.config.totem.token")
+    except ClusterError:
+        return 0.0
+    match = re.search(r"= ([0-9]+)", output)
+    return int(match[1]) / 1000 * (0.4 if has_links else 2.2) if match else 0.0
+
+
 class Votes(NamedTuple):
     """The votes of this partition, as votequorum(5) counts them on this node.
 
