@@ -22,7 +22,7 @@ _STEPS = {
     Milestone.MOVED: "the arbiter began the move",
     Milestone.FALLBACK: "{new} moved the IP itself",
     Milestone.ARRIVED: "EC2 confirmed the move",
-    Milestone.SERVING: "{new} saw its whole service running",
+    Milestone.SERVING: "{new} saw all enabled parts of the service running",
 }
 """The text of each step, in the order that breaks ties."""
 _CAUSES = {

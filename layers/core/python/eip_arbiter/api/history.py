@@ -38,7 +38,7 @@ def get_history(deps: Dependencies, payload: Payload) -> HistoryResponse:
     merged = {entry.position: entry for entry in (*pending, *stored)}
     positions = sorted((key for key in merged if not start or key <= start), reverse=True)
     # The reconciler stores the end of a move only up to a minute later, but the state has it now.
-    entries = [timeline.complete(merged[position], state) for position in positions[:limit]]
+    entries = timeline.complete_all((merged[each] for each in positions[:limit]), state)
     messages = (f"{format_time(entry.at_ms)}: {entry.message}" for entry in entries)
     absence = "no history yet" if since is None else f"no entries since {format_time(since_ms)}"
     return {
