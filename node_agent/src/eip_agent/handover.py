@@ -38,8 +38,8 @@ def list_steps(
     cluster: Cluster, service: Service, holder: Holder, seen: Mapping[Milestone, float], now: float
 ) -> set[Milestone]:
     """Return the steps so far. `seen` has the age of each earlier one, and `now` is a Unix time."""
-    if cluster.state == NodeState.OFFLINE and holder.name != cluster.node_name:
-        return set()
+    if cluster.state == NodeState.OFFLINE:
+        return {*seen, Milestone.LOST} if seen and holder.name == cluster.node_name else set()
     if not cluster.is_joined or holder.state == ServiceState.UNKNOWN:
         return set(seen)
     is_unclean = holder.name in cluster.unclean

@@ -72,10 +72,10 @@ def _describe_length(timeline: Timeline) -> str:
 
 
 def is_upper_bound(timeline: Timeline) -> bool:
-    """Return True if the figure ends with a confirmation that can be much later than the move."""
+    """Return True if clients might have lost much less time, as after a late confirmation."""
     times = timeline.times_ms
     known_at_ms = max(times.get(Milestone.MOVED, 0), times.get(Milestone.SERVING, 0))
-    return times.get(Milestone.ARRIVED, 0) - known_at_ms > _PROMPT_MS
+    return timeline.is_upper_bound or times.get(Milestone.ARRIVED, 0) - known_at_ms > _PROMPT_MS
 
 
 def _round(ms: int) -> str:
