@@ -15,7 +15,10 @@ import enum
 
 from eip_contract.report import CLAIMING_STATES, EXCLUSIVE_QUORUM_MODES
 
-from eip_agent.snapshot import DELIVERY_SECONDS, NEVER, Snapshot, Task, is_claim
+from eip_agent.snapshot import DELIVERY_SECONDS, NEVER, Condition, Snapshot, Task, is_claim
+
+_METADATA_LAG_SECONDS = 10.0
+"""How long after a grant an IP in instance metadata might still be left over from before."""
 
 
 class Verdict(enum.Enum):
@@ -45,7 +48,9 @@ def _decide(snapshot: Snapshot, name: str) -> Verdict:
     has_arrived = _has_arrived(snapshot, name)
     # Instance metadata keeps showing an IP for a moment after the IP has left.
     is_in_metadata = address.ip in (snapshot.public_ips or ())
-    if is_in_metadata and (has_arrived or not snapshot.is_arbiter_state_current):
+    # If EC2's response is lost, the arbiter confirms the move only when it repeats the call.
+    is_unconfirmed = snapshot.get_age(Condition.UNFINISHED, name) > _METADATA_LAG_SECONDS
+    if is_in_metadata and (has_arrived or is_unconfirmed or not snapshot.is_arbiter_state_current):
         return Verdict.GO
     if has_arrived:
         return Verdict.MOVED

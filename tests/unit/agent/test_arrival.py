@@ -32,6 +32,15 @@ def test_start_waits_for_the_move_and_then_for_metadata():
     assert get_verdict(node.run(1)) is Verdict.GO
 
 
+def test_start_trusts_metadata_if_the_arbiter_cannot_confirm_the_move():
+    node = Node(fencing=False).run(20)
+    node.place(n1="starting")
+    node.decide(holder=N1, term=2, phase=Phase.MOVING)
+    node.ips = (IP,)
+    assert get_verdict(node.run(8)) is Verdict.WAIT
+    assert get_verdict(node.run(8)) is Verdict.GO
+
+
 @pytest.mark.parametrize("fallback", ["on", "off"])
 def test_start_waits_if_the_ip_may_have_left_since_the_stop(fallback):
     node = Node("n1", fallback=fallback).run(20)
