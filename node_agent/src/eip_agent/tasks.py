@@ -230,8 +230,13 @@ class Agent:
         """Ask the scheduler whether each service could run here, unless it already does."""
         could_run, errors = {}, []
         requested = before.request.resource if before.request else ""
+        names = list(before.cluster.services)
+        if requested in names and schedule.is_request_waiting(before):
+            # The move must not wait for the other services, which keep their last results.
+            could_run = {n: v for n, v in before.prediction.could_run.items() if n != requested}
+            names = [requested]
         try:
-            for name in before.cluster.services:
+            for name in names:
                 # A move can work although a failover would not, and the reverse.
                 ask = self.manager.could_run if name == requested else self.manager.would_take_over
                 try:

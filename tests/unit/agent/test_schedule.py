@@ -149,6 +149,23 @@ def test_prediction_is_about_a_failure_unless_a_move_is_requested(takeover: bool
     assert any(isinstance(change, BeginMove) for change in node.run(15).changes)
 
 
+def test_move_waits_only_for_the_prediction_of_its_own_service() -> None:
+    node = Node(resources=("other", "eip", "third")).run(30)
+    node.calls.clear()
+    node.request()
+    while not any(isinstance(change, BeginMove) for change in node.changes):
+        node.run(0.1)
+    assert len(node.calls[Task.SCHEDULER]) == 1
+    assert node.snapshot.prediction.could_run.keys() == {"other", "eip", "third"}
+
+
+@pytest.mark.slow
+def test_slow_prediction_is_repeated_less_often_in_an_unchanged_cluster() -> None:
+    node = Node()
+    node.delays[Task.SCHEDULER] = 5
+    assert count_calls(node.run(100), 1000)[Task.SCHEDULER] == 2
+
+
 def test_prediction_for_a_move_is_replaced_when_the_request_ends() -> None:
     node = Node()
     node.prediction, node.takeovers["eip"] = False, True
