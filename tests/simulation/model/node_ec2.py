@@ -47,6 +47,10 @@ class ObservedEc2Client(Ec2Client):
         if not is_dry_run:
             observer.on_move_response(self._node, address.resource, called_at)
 
+    def _map(self, function: Callable[[Any, Any], Any], inputs: Any) -> list[Any]:
+        """Make the calls one after another, because virtual time has no threads. That is slower."""
+        return [function(self._client, each) for each in inputs]
+
 
 class FakeEc2Endpoint:
     """Replaces the agent's `ServiceClient`, so that the shipped EC2 client runs in virtual time.
@@ -54,7 +58,9 @@ class FakeEc2Endpoint:
     Clones have the same permissions as members, as with one role.
     """
 
-    def __init__(self, node: Node, *_arguments: object, read_seconds: float) -> None:
+    def __init__(
+        self, node: Node, *_arguments: object, read_seconds: float, **_limits: int
+    ) -> None:
         self._node, self._region, self._loop = node, node.region, node.loop
         self._read_seconds = read_seconds
 
@@ -118,7 +124,8 @@ class FakeEc2Endpoint:
             return _list("reservationSet", [_list("instancesSet", states)])
         assert action == "DescribeRouteTables"
         tables = [
-            _list("routeSet", list(map(_format_route, table["Routes"])))
+            _tag("routeTableId", table["RouteTableId"])
+            + _list("routeSet", list(map(_format_route, table["Routes"])))
             for table in self._region.routes.describe(now, ids)
         ]
         return _list("routeTableSet", tables)

@@ -11,6 +11,7 @@ A call may fall back to a second endpoint. Any further retries and backoff are u
 
 from __future__ import annotations
 
+import copy
 import functools
 import hashlib
 import hmac
@@ -28,6 +29,7 @@ from urllib.parse import urlencode
 from eip_contract.validation import parse_json_object
 
 from eip_agent.aws.http import (
+    MAX_RESPONSE_BYTES,
     UNREACHABLE_KINDS,
     AwsError,
     Endpoint,
@@ -113,6 +115,7 @@ class ServiceClient:
         clock: AwsClock,
         *,
         read_seconds: float = READ_TIMEOUT_SECONDS,
+        max_response_bytes: int = MAX_RESPONSE_BYTES,
         user_agent: str = "",
     ) -> None:
         """Create a client. It connects on the first call.
@@ -124,13 +127,14 @@ class ServiceClient:
             credentials: The source of credentials, which is consulted for each call.
             clock: The clock for signatures. Each response synchronizes it.
             read_seconds: The timeout for a complete response.
+            max_response_bytes: The size limit of a response.
             user_agent: The header User-Agent, or "" for none.
         """
         self._service, self._json_version, self._region = service, json_version, settings.region
         self._credentials, self._clock = credentials, clock
         self._endpoints = EndpointSelector(service, settings)
         self._connections: dict[Endpoint, HttpConnection] = {}
-        self._read_seconds = read_seconds
+        self._read_seconds, self._max_response_bytes = read_seconds, max_response_bytes
         # A proxy can change this header, so it is not signed.
         self._unsigned = {"user-agent": user_agent} if user_agent else {}
         if service == "lambda":
@@ -194,6 +198,17 @@ class ServiceClient:
             if not fallbacks or error.kind not in UNREACHABLE_KINDS:
                 raise
         return self._post(fallbacks[0], credentials, headers, body)
+
+    def fork(self) -> ServiceClient:
+        """Return a client for another thread. It shares what is known about the endpoints."""
+        client = copy.copy(self)
+        client._connections = {}  # noqa: SLF001 - the same class
+        return client
+
+    def close(self) -> None:
+        """Close all connections. A later call connects again."""
+        for connection in self._connections.values():
+            connection.close()
 
     def close_ipv4_connections(self) -> None:
         """Close IPv4 connections after the node's public address has changed. Thread-safe."""
@@ -264,6 +279,7 @@ class ServiceClient:
                 endpoint.family,
                 endpoint.proxy,
                 ca_bundle=endpoint.ca_bundle,
+                max_response_bytes=self._max_response_bytes,
             )
         return self._connections[endpoint]
 
