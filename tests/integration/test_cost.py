@@ -11,7 +11,8 @@ from typing import Any
 
 import pytest
 from eip_agent.aws import http
-from eip_agent.snapshot import Task
+from eip_agent.request_watch import QUERIES_PER_READ
+from eip_agent.snapshot import STATE_READ_SECONDS, Task
 from eip_arbiter.arbitration.history import build_entry
 from eip_arbiter.aws.dynamodb import encode_item
 from eip_arbiter.aws.state_updates import encode_state_for_nodes
@@ -187,7 +188,8 @@ def test_cost_page_has_the_measured_usage_of_a_two_node_cluster(
     # Each report is one write. An agent's read is eventually consistent, which costs half as much
     # as the reconciler's read of both items.
     write_units = reports * math.ceil(state_bytes / WRITE_UNIT_BYTES)
-    read_units = calls[Task.DYNAMODB] * state_units / 2
+    version_queries = QUERIES_PER_READ * 60 / STATE_READ_SECONDS * MINUTES_PER_MONTH
+    read_units = (calls[Task.DYNAMODB] + version_queries) * state_units / 2
     read_units += MINUTES_PER_MONTH * (state_units + check_units)
     assert read_cost_row("EventBridge")[0] == calls[Task.EVENTBRIDGE]
     assert read_cost_row("Lambda")[0] == reports
@@ -253,7 +255,7 @@ def test_largest_cluster_fits_in_an_item_and_in_the_response_that_an_agent_accep
     state = build_largest_cluster()
     item = encode_item(encode_state_for_nodes(state) | {"outbox": {"13": to_map(state.outbox[0])}})
     assert item_bytes(item) < 0.75 * MAX_ITEM_BYTES
-    assert len(json.dumps({"Item": item})) < 0.75 * http._MAX_RESPONSE_BYTES  # noqa: SLF001
+    assert len(json.dumps({"Item": item})) < 0.75 * http.MAX_RESPONSE_BYTES
 
 
 def test_removal_of_the_largest_cluster_fits_in_an_update_expression(local: LocalArbiter) -> None:

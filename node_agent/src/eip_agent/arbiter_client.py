@@ -18,6 +18,8 @@ from eip_agent.aws.http import AwsError
 from eip_agent.aws.imds import Identity
 from eip_agent.config import Settings
 
+_GET_ITEM = "DynamoDB_20120810.GetItem"
+
 
 class ArbiterClient(Protocol):
     """Calls the arbiter. Use each method from only one thread. Failed calls raise `AwsError`."""
@@ -47,6 +49,7 @@ class AwsArbiterClient:
         self._events = ServiceClient("events", "1.1", settings, credentials, clock)
         self._function = ServiceClient("lambda", "", settings, credentials, clock)
         self._table = ServiceClient("dynamodb", "1.0", settings, credentials, clock)
+        self._version_table = self._table.fork()
 
     def put_event(self, report: NodeReport) -> None:
         """Send a report via EventBridge."""
@@ -86,14 +89,26 @@ class AwsArbiterClient:
         except PARSE_ERRORS as error:
             raise AwsError("http", f"the check item cannot be read: {error}") from error
 
+    def read_version(self) -> int:
+        """Return the version of the cluster's state, or 0 if there is none."""
+        projection = {"ProjectionExpression": "#v", "ExpressionAttributeNames": {"#v": "version"}}
+        request = self._build_request(STATE_SORT_KEY) | projection
+        response = self._version_table.call(_GET_ITEM, request)
+        try:
+            return int(response["Item"]["version"]["N"])
+        except PARSE_ERRORS:
+            return 0
+
     def _get_item(self, sort_key: str) -> Mapping[str, Any]:
+        return self._table.call(_GET_ITEM, self._build_request(sort_key))
+
+    def _build_request(self, sort_key: str) -> dict[str, Any]:
         key = {"pk": {"S": cluster_partition_key(self._settings.cluster_id)}, "sk": {"S": sort_key}}
-        request = {"TableName": self._settings.table, "Key": key}
-        return self._table.call("DynamoDB_20120810.GetItem", request)
+        return {"TableName": self._settings.table, "Key": key}
 
     def close_ipv4_connections(self) -> None:
         """Close the connections that a change of the public IP breaks. Any thread may call this."""
-        for client in (self._events, self._function, self._table):
+        for client in (self._events, self._function, self._table, self._version_table):
             client.close_ipv4_connections()
 
 

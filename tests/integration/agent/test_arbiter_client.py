@@ -46,3 +46,10 @@ def test_put_event_raises_when_eventbridge_rejects_the_entry(node: FakeNode) -> 
     node.region.behavior = "reject"
     with pytest.raises(AwsError, match="InternalFailure"):
         build_arbiter_client(node).put_event(build_report())
+
+
+def test_version_is_that_of_the_state_or_zero_without_one(node: FakeNode) -> None:
+    client = build_arbiter_client(node)
+    assert client.read_version() == client.read_state().version > 0
+    node.region.cluster_exists = False
+    assert client.read_version() == 0
