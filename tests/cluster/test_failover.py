@@ -22,7 +22,8 @@ def test_ip_moves_when_corosync_is_stopped(cluster: Cluster) -> None:
 
 
 @scenario("reference", in_ci=True, downtime_seconds=30, **ONE_MOVE)
-@scenario("web", has_control=True, downtime_seconds=30, **ONE_MOVE)
+@scenario("web", downtime_seconds=30, **ONE_MOVE)
+@scenario("ordered", "ordered-delay", has_control=True, downtime_seconds=30, **ONE_MOVE)
 @scenario("two-ips", "ipv6-only", downtime_seconds=30, **ONE_MOVE)
 @scenario("overlay", has_control=True, downtime_seconds=40, **ONE_MOVE)
 @scenario("three-nodes", downtime_seconds=45, **ONE_MOVE)
@@ -37,7 +38,8 @@ def test_service_fails_over_after_power_loss(cluster: Cluster) -> None:
         cluster.observe()
 
 
-@scenario("web", in_ci=True, has_control=True, downtime_seconds=28, **ONE_MOVE)
+@scenario("web", in_ci=True, downtime_seconds=28, **ONE_MOVE)
+@scenario("ordered", has_control=True, downtime_seconds=28, **ONE_MOVE)
 @scenario("postgres", has_control=True, downtime_seconds=85, **ONE_FENCED_MOVE)
 def test_service_fails_over_while_dynamodb_writes_are_slow(cluster: Cluster) -> None:
     """The survivor's next report arrives before the arbiter has stored its decision."""
@@ -94,7 +96,7 @@ def test_client_notices_nothing_when_credentials_and_aws_fail(cluster: Cluster) 
     assert cluster.pacemaker.list_failed_actions() == []
 
 
-@scenario("web", has_control=True, has_tuned_control=True)
+@scenario("ordered", has_control=True, has_tuned_control=True)
 @scenario("postgres", has_control=True)
 def test_client_notices_nothing_when_credentials_and_ec2_fail(cluster: Cluster) -> None:
     """For two minutes, AWS rejects the nodes' credentials, and EC2 fails for the arbiter too."""
@@ -109,7 +111,7 @@ def test_client_notices_nothing_when_credentials_and_ec2_fail(cluster: Cluster) 
         cluster.run("crm_resource --cleanup")
 
 
-@scenario("web", has_control=True, has_tuned_control=True, downtime_seconds=30, moves=2)
+@scenario("ordered", has_control=True, has_tuned_control=True, downtime_seconds=30, moves=2)
 def test_ip_returns_after_it_was_moved_by_hand(cluster: Cluster) -> None:
     cluster.world.associate(cluster.standby, cluster.followed_resource)
     cluster.wait(cluster.measure_gaps, "the client notices the move")

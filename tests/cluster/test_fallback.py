@@ -51,7 +51,8 @@ def expect_adoption(cluster: Cluster, node: str) -> None:
 
 
 @each_outage
-@scenario("web", has_control=True, downtime_seconds=35, **ONE_MOVE_WITHOUT_DOWN)
+@scenario("web", downtime_seconds=35, **ONE_MOVE_WITHOUT_DOWN)
+@scenario("ordered", has_control=True, downtime_seconds=35, **ONE_MOVE_WITHOUT_DOWN)
 @scenario("overlay", downtime_seconds=45, **ONE_MOVE_WITHOUT_DOWN)
 @scenario("postgres", has_control=True, downtime_seconds=90, down_alerts=0, **ONE_FENCED_MOVE)
 def test_service_fails_over_while_arbiter_is_down(cluster: Cluster, aws_service: str) -> None:

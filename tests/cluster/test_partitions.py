@@ -62,7 +62,8 @@ def merge_without_late_attributes(cluster: Cluster) -> None:
         merge(cluster)
 
 
-@scenario("web", has_control=True, has_tuned_control=True, active_node="n2", restarts=1)
+@scenario("web", active_node="n2", restarts=1)
+@scenario("ordered", has_control=True, has_tuned_control=True, active_node="n2", restarts=1)
 @scenario("reference", "defaults", "two-ips", "overlay", active_node="n2", restarts=1)
 @scenario("postgres", has_control=True, fenced_nodes=1)
 def test_client_notices_nothing_of_partition_and_merge(cluster: Cluster) -> None:
@@ -71,7 +72,10 @@ def test_client_notices_nothing_of_partition_and_merge(cluster: Cluster) -> None
     merge_without_late_attributes(cluster)
 
 
-@scenario("quorum-device", has_control=True, active_node="n2", downtime_seconds=30, **ONE_MOVE)
+@scenario("quorum-device", active_node="n2", downtime_seconds=30, **ONE_MOVE)
+@scenario(
+    "ordered-quorum-device", has_control=True, active_node="n2", downtime_seconds=30, **ONE_MOVE
+)
 def test_service_follows_the_vote_of_a_quorum_device(cluster: Cluster) -> None:
     """The device votes for the lowest node ID, so the healthy active node must stop the service."""
     if cluster.is_control:
@@ -147,7 +151,8 @@ def test_standby_node_takes_over_from_isolated_active_node(cluster: Cluster) -> 
     cluster.wait_until_served(cluster.standby)
 
 
-@scenario("web", has_control=True, downtime_seconds=20, **ONE_MOVE)
+@scenario("web", downtime_seconds=20, **ONE_MOVE)
+@scenario("ordered", has_control=True, downtime_seconds=20, **ONE_MOVE)
 @scenario("defaults", downtime_seconds=20, **ONE_MOVE)
 def test_service_fails_over_after_partition_and_power_loss(cluster: Cluster) -> None:
     """The node that serves clients loses power. With `awseip`, that is the former standby node."""
