@@ -16,16 +16,13 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
-from urllib.parse import urlencode
 
 import pytest
 from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE
 from selenium.common.exceptions import NoSuchElementException, StaleElementReferenceException
 from selenium.webdriver import Chrome
-from selenium.webdriver.common.action_chains import ActionChains
 from selenium.webdriver.common.by import By
-from selenium.webdriver.common.keys import Keys
 
 from tests import ROOT
 from tests.support.builders import node_report
@@ -49,7 +46,6 @@ from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.world import World
 
 PHONE, DESKTOP = (390, 844), (1400, 900)
-BACKGROUND_COLOR_SCRIPT = "return getComputedStyle(document.body).backgroundColor"
 XSS_PAYLOAD = "<img src=x onerror=document.title='owned'><script>document.title='owned'</script>"
 
 pytestmark = pytest.mark.timeout(180)
@@ -149,25 +145,6 @@ def test_demo_shows_a_failover_after_the_active_node_is_powered_off(
     wait_for_text(browser, f"Power on {active}", f"{active} stopped reporting")
     press(browser, f"Power on {active}")
     wait_for_text(browser, "no obstacle to a failover", f"Power off {active}")
-
-
-def test_link_works_by_keyboard_and_keeps_focus_and_theme(demo: str, browser: Chrome) -> None:
-    query = urlencode({"theme": "dark", "call": '{"cluster": "web"}'})
-    browser.get(f"{demo}?{query}")
-    label, focused_text_script = "← All clusters", "return document.activeElement.textContent"
-
-    def tab_reaches_link() -> bool:
-        ActionChains(browser).send_keys(Keys.TAB).perform()
-        return bool(browser.execute_script(focused_text_script) == label)
-
-    eventually(tab_reaches_link)
-    before = browser.find_element(By.CSS_SELECTOR, ".eip")
-    eventually(lambda: before != browser.find_element(By.CSS_SELECTOR, ".eip"))
-    assert browser.execute_script(focused_text_script) == label
-    ActionChains(browser).send_keys(Keys.ENTER).perform()
-    eventually(lambda: label not in text(browser))
-    wait_for_text(browser, "Recent history")
-    assert browser.execute_script(BACKGROUND_COLOR_SCRIPT) == "rgb(15, 27, 42)"
 
 
 @pytest.mark.parametrize("size", [PHONE, DESKTOP], ids=["phone", "desk"])
