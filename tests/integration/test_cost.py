@@ -200,6 +200,33 @@ def test_cost_page_has_the_measured_usage_of_a_two_node_cluster(
     assert read_cost_row("DynamoDB reads")[0] == pytest.approx(read_units, rel=0.02)
 
 
+def calculate_monthly_usd(size: int) -> float:
+    """Price a cluster with one IP, by scaling the usage on the cost page to its size."""
+    hosts, ids = HOST_NAMES[:size], [builders.standing_by(n + 1).instance_id for n in range(size)]
+    service = ServiceReport((ServiceInstance(hosts[0], ServiceState.RUNNING),), hosts[:1])
+    resources = {"eip": ResourceReport(ResourceState.STOPPED, 3_456_789_123, service=service)}
+    nodes = [
+        builders.standing_by(n + 1, node_name=host, members=hosts, resources=resources)
+        for n, host in enumerate(hosts)
+    ]
+    state = replace(builders.snapshot(*nodes), membership=Membership(tuple(ids)))
+    state_bytes = item_bytes(encode_item(encode_state_for_nodes(state)))
+    events, invocations, writes, reads = (
+        read_cost_row(row)[-1]
+        for row in ("EventBridge", "Lambda", "DynamoDB writes", "DynamoDB reads")
+    )
+    writes *= math.ceil(state_bytes / WRITE_UNIT_BYTES) / 2
+    # A standby node reads three times as often as the active node.
+    reads *= math.ceil(state_bytes / READ_UNIT_BYTES) * (3 * size - 2) / 4
+    return size / 2 * (events + invocations + writes) + reads
+
+
+@pytest.mark.parametrize("size", [3, 5, MAX_NODES])
+def test_deployment_page_has_the_cost_of_a_larger_cluster(size: int) -> None:
+    page = " ".join((ROOT / "docs/deploy.md").read_text().split())
+    assert f"${calculate_monthly_usd(size):.0f} with {size} nodes" in page
+
+
 @pytest.mark.slow_after_first
 @pytest.mark.parametrize("is_checked", [True, False], ids=["fence device", "watchdog"])
 def test_healthy_fenced_cluster_needs_two_write_units(

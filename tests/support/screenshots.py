@@ -108,7 +108,7 @@ def main() -> None:
             show(browser, build_fleet_after_failover(), folder, size=size)
             save_screenshot(browser, "dashboard-cluster", "#widget")
             nodes: Any = _Nodes()
-            broken = FaultPanel(nodes, active_faults={"partition"})
+            broken = FaultPanel(nodes, nodes, active_faults={"partition"})
             show(
                 browser,
                 build_fleet(build_split_brain("web")),

@@ -72,8 +72,8 @@ def test_every_benchmark_has_its_own_existing_scenario() -> None:
 
 
 def test_awseip_is_measured_on_the_control() -> None:
-    assert scenarios.get_node_id("nginx", "power-loss", "awseip").endswith("[web-control]")
-    assert scenarios.get_node_id("nginx", "power-loss", "eip-arbiter").endswith("[web]")
+    assert scenarios.get_node_id("nginx", "power-loss", "awseip").endswith("[ordered-control]")
+    assert scenarios.get_node_id("nginx", "power-loss", "eip-arbiter").endswith("[ordered]")
     assert scenarios.get_node_id("nginx", "partition", "tuned-awseip").endswith("-tuned-control]")
 
 
@@ -188,6 +188,15 @@ def test_downtime_details_show_runs_ranges_and_lost_writes() -> None:
         "|Power loss: downtime|3, 1|5 (4-9)|7|**`awseip`**|",
         "|Power loss: lost writes|3, 1|0|2|-|",
     ]
+
+
+def test_recipe_is_compared_with_the_runs_of_awseip_at_the_default_token_timeout() -> None:
+    data = {
+        "power-loss-unordered": {"awseip": build_runs(10), "EIP Arbiter": build_runs(9)},
+        "recipe": {"EIP Arbiter": build_runs(5)},
+    }
+    table = downtime_tables.render_summary({"nginx": {"data": data}}, "nginx")
+    assert f"|{CASES['recipe']}|10.0 s|5.0 s|EIP Arbiter|" in table
 
 
 def test_case_is_not_published_until_both_solutions_have_run_it() -> None:

@@ -16,13 +16,13 @@ from pathlib import Path
 from typing import Any
 
 from tests.cluster.harness.variants import VARIANTS, find_missing_packages
-from tools.bench import RESULTS_FILE, cold_start, page, scale, scenarios, store
+from tools.bench import RESULTS_FILE, cold_start, large, page, scale, scenarios, store
 from tools.bench.downtime_tables import CASES, SERVICES, SOLUTIONS
 from tools.lab.cluster import sandbox
 
-_CLUSTER_BENCHMARKS = (*SERVICES, "agent")
+_CLUSTER_BENCHMARKS = ("large", *SERVICES, "agent")
 BENCHMARKS = ("cold-start", "scale", *_CLUSTER_BENCHMARKS)
-_DOWNTIME_RUNS = 3
+_DOWNTIME_RUNS = 5
 _COLD_START_RUNS = 41
 """Many runs are needed, because the noise is as large as the difference between the programs."""
 
@@ -39,6 +39,9 @@ def run_and_save(name: str, args: argparse.Namespace, file: Path) -> bool:
         return all(successes)
     if name == "agent":
         return scenarios.measure_footprint(file)
+    if name == "large":
+        store.save(file, name, large.measure_large())
+        return True
     try:
         if name == "cold-start":
             store.save(file, name, cold_start.measure_cold_start(args.runs or _COLD_START_RUNS))

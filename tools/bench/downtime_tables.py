@@ -27,14 +27,30 @@ CASES = {
     "partition": "Partition and merge",
     "quorum-device": "Partition, and a quorum device picks the standby node",
     "switchover": "Switchover",
+    "switchover-delay": "Switchover, with `api_delay=3`",
     "power-loss": "Power loss",
+    "power-loss-delay": "Power loss, with `api_delay=3`",
+    "power-loss-unordered": "Power loss, with the IP last",
+    "recipe": "Power loss, with the IP last, and a token timeout of 1 s only for EIP Arbiter",
+    "recipe-ordered": "Power loss, with a token timeout of 1 s only for EIP Arbiter",
+    "short-token": "Power loss, with the IP last, and a token timeout of 1 s for both",
+    "broken-links": "Six broken links, with the IP last, and a token timeout of 1 s for both",
     "partition-power-loss": "Partition, then power loss",
     "lambda-outage": "Power loss while Lambda is down",
     "dynamodb-outage": "Power loss while DynamoDB is down",
     "slow-dynamodb": "Power loss while DynamoDB is slow",
 }
 """The label of each event whose downtime is measured."""
-_COMMON_CASES = ("manual-move", "partition", "switchover", "power-loss")
+SHARED_CELLS = {
+    ("recipe", "awseip"): "power-loss-unordered",
+    ("recipe-ordered", "awseip"): "power-loss",
+    ("short-token", ARBITER): "recipe",
+}
+"""The case whose runs a cell shows, by the cell's case and solution, if the two are the same."""
+_COMMON_CASES = (
+    *("manual-move", "partition", "switchover", "switchover-delay"),
+    *("power-loss", "power-loss-delay", "recipe"),
+)
 _FENCING_CASES = ("partition", "power-loss")
 """The cases in which fencing decides the downtime, whichever solution moves the IP."""
 
@@ -82,7 +98,10 @@ def _list_cases(
     results: Mapping[str, Any], service: str
 ) -> tuple[list[str], list[tuple[str, list[Runs]]]]:
     """Return the titles of the solutions that have results, and each case's label and runs."""
-    data = results.get(service, {}).get("data", {})
+    data = dict(results.get(service, {}).get("data", {}))
+    for (case, title), source in SHARED_CELLS.items():
+        if case in data and title in data.get(source, {}):
+            data[case] = {**data[case], title: data[source][title]}
     names = _list_complete_cases(data)
     titles = [title for title in SOLUTIONS.values() if any(title in data[name] for name in names)]
     return titles, [

@@ -10,7 +10,7 @@ from typing import Any
 
 from tests import ROOT
 from tests.cluster.harness.variants import EC2_SECONDS
-from tools.bench import downtime_tables
+from tools.bench import downtime_tables, large
 from tools.bench.downtime_tables import SERVICES, TIE_SECONDS
 from tools.bench.tables import render_table
 from tools.lab.emulator.assumptions import PUBLISHED
@@ -52,6 +52,10 @@ from layers without bytecode, as `sam deploy` uploads them. The baseline imports
 clients for DynamoDB and EC2. The goal is a ratio of at most 1.5.
 
 {cold-start}
+
+## Large clusters
+
+{large}
 
 ## Many clusters
 
@@ -180,6 +184,8 @@ def render_result(name: str, results: Mapping[str, Any]) -> str:
         table = _render_cold_start(**result["data"])
     elif name == "scale":
         table = _render_scale(**result["data"])
+    elif name == "large":
+        table = large.render(result["data"])
     elif name in SERVICES:
         table = downtime_tables.render_details(results, name)
     else:

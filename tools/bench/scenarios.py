@@ -8,14 +8,23 @@ from typing import Any
 
 from tests.cluster.harness import MEASUREMENTS_PROPERTY
 from tools.bench import store
-from tools.bench.downtime_tables import SOLUTIONS
+from tools.bench.downtime_tables import SHARED_CELLS, SOLUTIONS
 from tools.bench.pytest_runner import run_test
 
 FOOTPRINT_NODE_ID = (
     "tests/cluster/test_footprint.py::test_idle_agents_stay_within_their_limits[reference]"
 )
-_VARIANT_BY_SERVICE = {"nginx": "web", "postgres": "postgres"}
-_VARIANT_BY_CASE = {"quorum-device": "quorum-device"}
+_VARIANT_BY_SERVICE = {"nginx": "ordered", "postgres": "postgres"}
+_VARIANT_BY_CASE = {
+    "quorum-device": "ordered-quorum-device",
+    "switchover-delay": "ordered-delay",
+    "power-loss-delay": "ordered-delay",
+    "power-loss-unordered": "unordered",
+    "recipe": "short-token",
+    "recipe-ordered": "short-token-ordered",
+    "short-token": "short-token",
+    "broken-links": "short-token",
+}
 _SUFFIX_BY_SOLUTION = {"awseip": "-control", "tuned-awseip": "-tuned-control", "eip-arbiter": ""}
 _TUNED_CASES = {("nginx", "api-errors"), ("nginx", "manual-move"), ("nginx", "partition")}
 """The cases that the tuned control runs, because a monitor of `awseip` fails in them."""
@@ -36,6 +45,13 @@ _TEST_BY_CASE = {
 _TESTS_BY_SERVICE = {
     "nginx": {
         **_TEST_BY_CASE,
+        "switchover-delay": _TEST_BY_CASE["switchover"],
+        "power-loss-delay": _TEST_BY_CASE["power-loss"],
+        **dict.fromkeys(
+            ("power-loss-unordered", "recipe", "recipe-ordered", "short-token"),
+            "test_short_token.py::test_power_loss[{}]",
+        ),
+        "broken-links": "test_short_token.py::test_broken_links[{}]",
         "manual-move": "test_failover.py::test_ip_returns_after_it_was_moved_by_hand[{}]",
         "quorum-device": "test_partitions.py::test_service_follows_the_vote_of_a_quorum_device[{}]",
     },
@@ -52,7 +68,7 @@ def has_cell(service: str, case: str, solution: str) -> bool:
     """Return True if the downtime table has a cell for a service, a case and a solution."""
     if solution == "tuned-awseip":
         return (service, case) in _TUNED_CASES
-    return case in _TESTS_BY_SERVICE[service]
+    return case in _TESTS_BY_SERVICE[service] and (case, SOLUTIONS[solution]) not in SHARED_CELLS
 
 
 def get_node_id(service: str, case: str, solution: str) -> str:

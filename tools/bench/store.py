@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import platform
+import re
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
@@ -18,7 +19,9 @@ def load(file: Path) -> dict[str, Any]:
 
 def save(file: Path, benchmark: str, data: object) -> None:
     """Replace a benchmark's data, and record today's date and this machine."""
-    machine = f"{os.cpu_count()} {platform.machine()} cores, Python {platform.python_version()}"
+    cpus = re.findall(r"(?m)^model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
+    cpu = cpus[0] if cpus else platform.machine()
+    machine = f"{os.cpu_count()} cores of {cpu}, Python {platform.python_version()}"
     result = {"date": datetime.now(UTC).date().isoformat(), "machine": machine, "data": data}
     file.write_text(json.dumps(load(file) | {benchmark: result}, indent=1) + "\n")
 
