@@ -81,23 +81,19 @@ failed. Medians that differ by less than {tie_seconds:g} s count as about equal.
 Times are in seconds, and cells show the median and, if the runs
 differ, the range.
 
-- **nginx** starts after the IP, in one group. The cluster has no fencing, and Corosync has its
-  default token timeout of 3000 ms.
+- **nginx** is in one group with the IP's resource, and starts after the IP has arrived, unless a
+  row puts the IP last. The cluster has no fencing. Corosync has its default token timeout of
+  3 s, unless a row names [another](../operations.md#fail-over-faster).
 - **PostgreSQL** replicates asynchronously, and each request commits a row. A **lost write** is an
   acknowledged row that the final primary lacks. The token timeout is 5000 ms, and
   `migration-threshold` is 5. Pacemaker waits 10 s before it fences a primary, and an emulated
   instance takes {stop_seconds:g} s to stop. Expect fencing to take longer on EC2.
 
-Both solutions get the same service, resource defaults and fencing. `awseip` runs with
-`api_delay=0`, which is its fastest setting; by default, it sleeps for 3 s after each change. It
-keeps its monitor interval of 20 s and Pacemaker's default for `multiple-active`. It runs the AWS
-CLI twice for a start and three times for a stop, so its times depend on the speed of the CPU.
-**A slow machine therefore favors EIP Arbiter.** For version 0.5.0, on a faster machine than for
-0.6.0, nginx with `awseip` was down for 7.0 s in a switchover and for 9.9 s after a power loss.
-EIP Arbiter's PostgreSQL switchover took 2.6 s there, and 4.95 s in the run for 0.6.0. We found no
-cause: both versions took about 3.1 s when we alternated them on one machine, and so did a repeat
-of the benchmark, in which `awseip` took 8.1 s. Compare the solutions only within a row, because
-the rows come from machines of different speeds.
+Both solutions get the same service, resource defaults, fencing and `api_delay`. That parameter is
+0, which is the fastest setting, unless a row has its default of 3. `awseip` keeps its monitor
+interval of 20 s and Pacemaker's default for `multiple-active`. It runs the AWS CLI twice for a
+start and three times for a stop, so its times depend on the speed of the CPU.
+**A slow machine therefore favors EIP Arbiter.**
 
 The **tuned `awseip`** also has `on-fail=ignore` on its monitor, so a failed monitor cannot stop the
 service. It keeps the default `api_delay`, without which it never recovered from a merge in a trial
@@ -129,6 +125,8 @@ merge. This race depends on timing, and a quorum device with fencing was not mea
 the active node.|
 |Power loss|The active node loses power. After the failover, it boots and rejoins, and the \
 measurement continues for 20 s.|
+|Six broken links|The link between the nodes breaks for 2, 3.5, 5, 6.5, 8 and 10 s, and the \
+cluster settles in between. The figure is the total of a run.|
 |Partition and merge|The nodes lose contact, but both reach AWS and the client. Without fencing, \
 they merge 25 s after the standby node tries to take the IP. With fencing, the fenced node is \
 started again after 25 s. The measurement continues for 20 s after both nodes are online.|
