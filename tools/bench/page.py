@@ -124,7 +124,8 @@ merge. This race depends on timing, and a quorum device with fencing was not mea
 |Switchover|An operator requests a switchover. With `awseip`, that is `crm_resource --ban` for \
 the active node.|
 |Power loss|The active node loses power. After the failover, it boots and rejoins, and the \
-measurement continues for 20 s.|
+measurement continues for 20 s. With the IP last or a token timeout of 1 s, the measurement ends \
+after the failover.|
 |Six broken links|The link between the nodes breaks for 2, 3.5, 5, 6.5, 8 and 10 s, and the \
 cluster settles in between. The figure is the total of a run.|
 |Partition and merge|The nodes lose contact, but both reach AWS and the client. Without fencing, \
