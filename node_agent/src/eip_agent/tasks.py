@@ -258,6 +258,7 @@ class Agent:
                         s.now - asked_at,
                         requested,
                         tuple(before.cluster.services),
+                        tuple(filter(before.is_serving, before.cluster.services)),
                     ),
                 )
             )

@@ -8,7 +8,7 @@ from itertools import pairwise
 
 import pytest
 from eip_agent.aws.http import AwsError
-from eip_agent.cluster import BeginMove, ClusterError, Service
+from eip_agent.cluster import BeginMove, ClusterError, Move, Service
 from eip_agent.snapshot import Task
 from eip_contract.address import Phase
 
@@ -147,6 +147,18 @@ def test_prediction_is_about_a_failure_unless_a_move_is_requested(takeover: bool
     assert node.run(5).resource.could_run is takeover
     node.request()
     assert any(isinstance(change, BeginMove) for change in node.run(15).changes)
+
+
+def test_node_that_has_lost_the_service_predicts_nothing_until_the_ban_has_ended() -> None:
+    node = Node("n1").run(30)
+    node.calls.clear()
+    node.place(n2="started")
+    node.set_cluster(moves=(Move("r1", "n2"),))
+    node.errors["apply"] = ClusterError("the ban stays")
+    assert node.run(12).resource.could_run is None
+    assert not node.calls[Task.SCHEDULER]
+    node.set_cluster(moves=())
+    assert node.run(2).resource.could_run is True
 
 
 def test_move_waits_only_for_the_prediction_of_its_own_service() -> None:

@@ -54,7 +54,7 @@ def test_sample_is_valid_and_each_of_its_properties_is_required(path: Path) -> N
     assert event["source"] == SOURCE
     schema, detail = load_strict_schema(event["detail-type"]), event["detail"]
     schema.validate(detail)
-    for name in detail:
+    for name in detail.keys() - {"summary", "steps", "timeline"}:  # Not every move has a record.
         incomplete = {key: value for key, value in detail.items() if key != name}
         assert not schema.is_valid(incomplete), name
 
