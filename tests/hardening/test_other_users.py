@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from eip_agent import status
+from eip_agent import status_reader
 from eip_agent.config import Settings
 from eip_agent.pacemaker import corosync
 
@@ -65,8 +65,8 @@ def test_status_tells_another_user_to_use_sudo(run_dir: Path) -> None:
     os.setegid(NOBODY)
     os.seteuid(NOBODY)
     try:
-        with pytest.raises(status.StatusError, match="Run: sudo eip-agent status"):
-            status.read_status(Settings(run_dir=str(run_dir)))
+        with pytest.raises(status_reader.StatusError, match="Run: sudo eip-agent status"):
+            status_reader.read_status(Settings(run_dir=str(run_dir)))
     finally:
         os.seteuid(0)
         os.setegid(group)

@@ -36,9 +36,21 @@ def test_missing_configuration_file_exits_with_78(
     assert "missing.conf" in capfd.readouterr().err
 
 
-def test_daemon_does_not_keep_setup_and_doctor_in_memory() -> None:
-    code = "import sys, eip_agent.__main__ as cli; cli.build_parser(); print(*sys.modules)"
+def list_imported_modules(command: str, folder: Path) -> list[str]:
+    """Return the agent's modules that a command has imported when it reads its settings."""
+    arguments = [command, "--config", str(folder / "missing.conf")]
+    code = f"import sys, eip_agent.__main__ as cli; cli.main({arguments}); print(*sys.modules)"
     environment = {"PYTHONPATH": os.pathsep.join(sys.path)}
     modules = subprocess.check_output([sys.executable, "-c", code], env=environment, text=True)
-    assert "eip_agent.daemon" in modules.split()
-    assert [name for name in modules.split() if ".setup" in name or ".doctor" in name] == []
+    return [name.partition(".")[2] for name in modules.split() if name.startswith("eip_agent.")]
+
+
+def test_daemon_does_not_keep_setup_and_doctor_in_memory(tmp_path: Path) -> None:
+    modules = list_imported_modules("run", tmp_path)
+    assert "daemon" in modules
+    assert [name for name in modules if "setup" in name or "doctor" in name] == []
+
+
+def test_status_compiles_none_of_the_daemons_code(tmp_path: Path) -> None:
+    needed = {"__main__", "config", "recheck", "removed_resources", "status_reader"}
+    assert set(list_imported_modules("status", tmp_path)) <= needed

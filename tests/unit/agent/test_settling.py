@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from eip_agent import status
+from eip_agent import status_reader
 from eip_agent.aws.http import AwsError
 from eip_agent.cluster import Mode
 from eip_agent.pacemaker.setup import settling
@@ -104,7 +104,7 @@ def test_third_member_is_awaited_only_if_it_has_an_agent(node):
 def wait(node, monkeypatch):
     """Return a function that runs the wait, given the result of each read."""
     monkeypatch.setattr(settling, "_POLL_SECONDS", 0)
-    monkeypatch.setattr(status, "read_status", lambda _: {})
+    monkeypatch.setattr(status_reader, "read_status", lambda _: {})
 
     def run(*results):
         remaining = list(results)

@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 from eip_agent.cluster import ClusterError, Mode
 from eip_agent.snapshot import Task
-from eip_agent.status import print_status, read_last_modes, write_startup_status, write_status
+from eip_agent.status import read_last_modes, write_startup_status, write_status
+from eip_agent.status_reader import print_status
 
 from tests.unit.agent.harness import IP, Node
 

@@ -20,7 +20,7 @@ from eip_contract.report import CheckCode, NodeState
 from eip_contract.service import INTERRUPTED_STATES, ServiceState
 from eip_contract.state import MAX_REPORT_AGE_MS, ClusterState, LastReport, Node
 
-from eip_agent import recheck, status
+from eip_agent import recheck, status_reader
 from eip_agent.arbiter_client import AwsArbiterClient
 from eip_agent.aws.client import AwsClock, read_environment_credentials
 from eip_agent.aws.http import AwsError
@@ -214,10 +214,10 @@ def wait_until_in_effect(settings: Settings) -> int:
             recheck.request(settings.run_dir)
             recheck_at = time.monotonic() + _RECHECK_SECONDS
         try:
-            pending = status.read_status(settings).get("pending", [])
+            pending = status_reader.read_status(settings).get("pending", [])
             comparison = reader.read()
             missing = list(comparison.list_missing()) or pending
-        except status.StatusError as error:
+        except status_reader.StatusError as error:
             return _give_up(str(error))
         except AwsError as error:
             missing = [f"the arbiter's state ({error})"]
@@ -226,7 +226,7 @@ def wait_until_in_effect(settings: Settings) -> int:
         if not missing:
             _print_result(comparison)
             return os.EX_OK
-        missing = [status.to_printable(each) for each in missing]
+        missing = [status_reader.to_printable(each) for each in missing]
         if time.monotonic() >= deadline:
             lines = (f"  - Still waiting for {each}.\n" for each in missing)
             return _give_up(f"{''.join(lines)}Run on each node: eip-agent doctor")
