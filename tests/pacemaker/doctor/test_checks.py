@@ -389,3 +389,11 @@ def test_replica_without_a_score_fails_unless_the_score_is_assumed(cluster: Offl
     assert "eip-agent-assume" in finding.message
     load(cluster, database("eip-agent-assume=master-db=1"), **state)
     assert "Scheduler" not in [each.check for each in run_checks("c")]
+
+
+def test_healthy_service_needs_no_separate_simulation_of_its_move(
+    cluster: OfflineCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    load(cluster, options="no-quorum-policy=ignore")
+    monkeypatch.delattr("eip_agent.pacemaker.scheduler.could_run")
+    assert "Scheduler" not in [each.check for each in run_checks()]
