@@ -29,8 +29,9 @@ def plan_release_nodes(
     nodes = [node for node in nodes if get_tags(node).get(TAG_CLUSTER) in (None, account.cluster)]
     notes = _plan_detach_policy(account, nodes)
     filters = {f"tag:{TAG_CLUSTER}": [account.cluster], **interface_filter}
-    for interface in account.describe("network_interfaces", "NetworkInterfaces", filters):
-        plan_untag(account, [interface["NetworkInterfaceId"]], get_tags(interface))
+    if interfaces := account.describe("network_interfaces", "NetworkInterfaces", filters):
+        keys = {key for interface in interfaces for key in get_tags(interface)}
+        plan_untag(account, [interface["NetworkInterfaceId"] for interface in interfaces], keys)
     # Untag the instances last. If the command is interrupted and run again, it needs the tags to
     # find the nodes that the arbiter does not know, and through the nodes the IAM roles.
     if nodes:
@@ -61,7 +62,7 @@ def plan_untag_route_tables(
     Returns:
         A warning if the tags are in the account that shares the VPC of `nodes` with this account.
     """
-    pattern, change_count = f"{TAG_ROUTE_PREFIX}*", len(account.changes)
+    pattern, tables_by_keys = f"{TAG_ROUTE_PREFIX}*", dict[frozenset[str], list[str]]()
     for table in account.describe("route_tables", "RouteTables", {"tag-key": [pattern]}):
         overlay_ips = read_route_declarations(table)
         keys = []
@@ -74,10 +75,12 @@ def plan_untag_route_tables(
             # table. In that case, also delete the tag that permits route changes.
             if len(keys) == len(overlay_ips):
                 keys.append(TAG_ROUTES)
-            plan_untag(account, [table["RouteTableId"]], keys)
+            tables_by_keys.setdefault(frozenset(keys), []).append(table["RouteTableId"])
+    for shared_keys, table_ids in tables_by_keys.items():
+        plan_untag(account, table_ids, shared_keys)
     registered = index_registered_addresses(account)
     may_have_hidden_tags = (
-        len(account.changes) == change_count
+        not tables_by_keys
         and (not registered or any(map(is_route_destination, registered)))
         and account.control_plane.outputs.get("RouteTablesRole")
     )

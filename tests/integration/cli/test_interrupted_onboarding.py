@@ -99,7 +99,7 @@ def test_leave_can_be_rerun_after_being_killed_at_any_step(run: Run, mixed: Clus
         assert (read_setup(mixed), mixed.snapshot.is_empty) == ({}, True)
         if not was_killed:
             break
-    assert number == 13, "4 requests, the Elastic IP, 3 tables, policy, 2 interfaces, instances"
+    assert number == 10, "4 requests, the Elastic IP, tables, policy, interfaces, instances"
     assert list_moves(mixed.aws, since) == []
 
 

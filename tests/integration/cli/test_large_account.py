@@ -1,4 +1,4 @@
-"""The CLI stays within EC2's limits on requests, and waits for a new bucket."""
+"""The CLI stays within EC2's limits on requests, makes few of them, and waits for a new bucket."""
 
 from __future__ import annotations
 
@@ -10,6 +10,8 @@ from eip_arbiter_cli.errors import ExitCode
 from tests.integration.cli.test_onboarding import (
     fake_installer,  # noqa: F401
     join_args,
+    list_writes,
+    mixed,  # noqa: F401
     read_setup,
     web,  # noqa: F401
 )
@@ -48,6 +50,21 @@ def test_lookup_of_many_instances_stays_within_the_filter_limit(
     monkeypatch.setattr(Account, "find_instances_by_id", find_with_terminated)
     assert run(*join_args(web)).status == ExitCode.OK
     assert sorted([web.instance("n1"), web.instance("n2")]) in found
+
+
+def test_join_reads_the_vpc_endpoints_once_for_all_nodes(run: Run, web: Cluster) -> None:  # noqa: F811
+    since = web.aws.journal.now()
+    assert run(*join_args(web)).status == ExitCode.OK
+    assert len(web.aws.journal.calls(since=since, operation="DescribeVpcEndpoints")) == 1
+
+
+def test_leave_untags_each_kind_of_object_with_one_call(run: Run, mixed: Cluster) -> None:  # noqa: F811
+    assert run(*join_args(mixed)).status == ExitCode.OK
+    since = mixed.aws.journal.now()
+    assert run("leave", mixed.id, "-y").status == ExitCode.OK
+    assert read_setup(mixed) == {}
+    kinds = ("Elastic IP", "route tables", "interfaces", "instances")
+    assert list_writes(mixed.aws, since).count("DeleteTags") == len(kinds)
 
 
 def test_join_waits_until_s3_shows_the_new_bucket(run: Run, web: Cluster) -> None:  # noqa: F811
