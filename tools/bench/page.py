@@ -10,7 +10,7 @@ from typing import Any
 
 from tests import ROOT
 from tests.cluster.harness.variants import EC2_SECONDS
-from tools.bench import downtime_tables, large
+from tools.bench import downtime_tables, interfaces, large
 from tools.bench.downtime_tables import SERVICES, TIE_SECONDS
 from tools.bench.tables import render_table
 from tools.lab.emulator.assumptions import PUBLISHED
@@ -64,6 +64,8 @@ calls of a check in which nothing has changed.
 For prices, see [Cost](../deploy.md#cost).
 
 {scale}
+
+{interfaces}
 """
 
 _DOWNTIME_TEMPLATE = """\
@@ -151,7 +153,9 @@ def render_files(results: Mapping[str, Any]) -> dict[Path, str]:
     """Return the text of every page that shows results. Missing results are omitted."""
     sections = defaultdict(str, {name: render_result(name, results) for name in results})
     sections["downtime"] = _render_downtime_section(results)
-    files = {PAGE_FILE: re.sub(r"\n{3,}", "\n\n", _TEMPLATE.format_map(sections))}
+    if sections["interfaces"]:
+        sections["interfaces"] = f"## Every interface\n\n{sections['interfaces']}"
+    files = {PAGE_FILE: re.sub(r"\n{3,}", "\n\n", _TEMPLATE.format_map(sections)).rstrip() + "\n"}
     table = downtime_tables.render_summary(results, "nginx")
     before, after = _GENERATED_BLOCK.split(README_FILE.read_text())
     files[README_FILE] = f"{before}\n{table}\n\n{after}" if table else before + after
@@ -183,6 +187,8 @@ def render_result(name: str, results: Mapping[str, Any]) -> str:
         table = _render_cold_start(**result["data"])
     elif name == "scale":
         table = _render_scale(**result["data"])
+    elif name == "interfaces":
+        table = interfaces.render(result["data"])
     elif name == "large":
         table = large.render(result["data"])
     elif name in SERVICES:
