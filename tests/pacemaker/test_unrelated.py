@@ -22,6 +22,7 @@ CASES = {
     ),
     "chain": (build(EIP + APP + OTHER, ORDER, colocate("other", "app", score="-5")), set()),
     "fence device": (build(EIP + FENCE + OTHER), {"other"}),
+    "three nodes": (build(EIP + OTHER, nodes={"n3": ""}), set()),
     "capacity": (cib(EIP + OTHER, options="placement-strategy=balanced"), set()),
 }
 
@@ -30,8 +31,8 @@ CASES = {
 def test_only_unrelated_resources_become_unmanaged(cluster, case):
     text, expected = CASES[case]
     cluster.load(text)
-    configuration = manager.read_view().configuration
-    result = unrelated.set_unmanaged(copy.deepcopy(configuration.cib), configuration, "eip")
+    view = manager.read_view()
+    result = unrelated.set_unmanaged(copy.deepcopy(view.configuration.cib), view, "eip")
     resources = result.iterfind("configuration/resources/*")
     unmanaged = {r.get("id") for r in resources if r.findall(".//nvpair[@name='is-managed']")}
     assert unmanaged == expected

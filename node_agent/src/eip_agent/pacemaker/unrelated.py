@@ -9,16 +9,20 @@ from __future__ import annotations
 import xml.etree.ElementTree as ET
 
 from eip_agent.pacemaker.cib import Configuration, get_property
+from eip_agent.pacemaker.services import ClusterView
 
+_PAIR = 2
 _REFERENCES = ("rsc", "with-rsc", "first", "then")
 _PLAIN_CLASSES = ("ocf", "systemd", "service", "lsb")
 
 
-def set_unmanaged(cib: ET.Element, configuration: Configuration, name: str) -> ET.Element:
-    """Change a copy of a configuration's CIB for a simulation about one resource, and return it."""
-    # Any resource can use up a node's capacity.
-    if get_property(cib, "placement-strategy") not in ("", "default"):
+def set_unmanaged(cib: ET.Element, view: ClusterView, name: str) -> ET.Element:
+    """Change a copy of a cluster's CIB for a simulation about one resource, and return it."""
+    # Any resource can use up a node's capacity, or break a tie between several survivors.
+    has_choice = len(cib.findall("configuration/nodes/node")) > _PAIR or view.remote_nodes
+    if has_choice or get_property(cib, "placement-strategy") not in ("", "default"):
         return cib
+    configuration = view.configuration
     resources = cib.findall("configuration/resources/*[@id]")
     related = {each.attrib["id"] for each in resources if not _is_plain(each)}
     related.add(configuration.top_levels[name])
