@@ -47,10 +47,9 @@ def list_steps(
         return {Milestone.SERVED}
     # A third node can serve with its fallback, although the arbiter still names the old holder.
     active = set(service.active_on)
-    if not seen or (active and active.isdisjoint((holder.name, cluster.node_name))):
-        # The holder still knows since when it has served, but no longer when clients were cut off.
-        is_own = seen and holder.name == cluster.node_name
-        return {Milestone.SERVED, Milestone.LOST} if is_own else set()
+    is_elsewhere = active and active.isdisjoint((holder.name, cluster.node_name))
+    if not seen or (is_elsewhere and holder.name != cluster.node_name):
+        return set()
     # Pacemaker shows the service as stopped on every node that is not a member.
     was_lost = not seen.keys().isdisjoint((Milestone.LOST, Milestone.UNCLEAN))
     is_visible = not (holder.is_lost or is_unclean or was_lost)
