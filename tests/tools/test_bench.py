@@ -213,6 +213,17 @@ def test_saving_a_case_replaces_only_its_own_runs(tmp_path: Path) -> None:
     assert results["nginx"]["data"] == data | {"partition": {"awseip": [4], "EIP Arbiter": [2]}}
 
 
+def test_case_that_is_not_run_again_keeps_its_date(tmp_path: Path) -> None:
+    file, runs = tmp_path / "results.json", {"awseip": build_runs(9), "EIP Arbiter": build_runs(2)}
+    data = {"partition": runs, "switchover": runs}
+    file.write_text(json.dumps({"nginx": {"date": "2020-01-01", "machine": "M", "data": data}}))
+    store.save_case(file, "nginx", "switchover", "awseip", build_runs(4))
+    text = page.render_result("nginx", store.load(file))
+    assert text.endswith("These events were measured on 2020-01-01 (M): Partition and merge.")
+    store.save_case(file, "nginx", "partition", "awseip", build_runs(4))
+    assert "2020" not in page.render_result("nginx", store.load(file))
+
+
 def test_reconciler_makes_no_more_calls_than_recorded() -> None:
     recorded = RESULTS["scale"]["data"]["checks"][1]
     measured = scale.measure_reconciler(recorded["clusters"])

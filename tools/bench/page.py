@@ -195,7 +195,15 @@ def render_result(name: str, results: Mapping[str, Any]) -> str:
         table = downtime_tables.render_details(results, name)
     else:
         table = _render_footprint(result["data"])
-    return table and f"Last measured on {result['date']} ({result['machine']}).\n\n{table}"
+    labels = defaultdict(list)
+    for case, run in result.get("earlier", {}).items():
+        labels[_describe_run(run)].append(downtime_tables.CASES[case])
+    notes = [f"These events were measured on {run}: {'; '.join(labels[run])}." for run in labels]
+    return table and "\n\n".join([f"Last measured on {_describe_run(result)}.", table, *notes])
+
+
+def _describe_run(run: Mapping[str, Any]) -> str:
+    return f"{run['date']} ({run['machine']})"
 
 
 def _render_footprint(data: Mapping[str, Any]) -> str:
