@@ -69,7 +69,7 @@ def test_frozen_agent_is_not_shown_as_healthy(node: FakeNode) -> None:
     wait_for_status(node, "is assigned to n2", 0)
     assert node.process
     node.process.send_signal(signal.SIGSTOP)
-    node.set_constant("status.STEADY_SECONDS", 0.5)
+    node.set_constant("status_reader._MAX_AGE_SECONDS", 1)
     wait_for_status(node, "The agent is not running", os.EX_UNAVAILABLE)
 
 
