@@ -180,7 +180,7 @@ def test_agent_reports_within_the_unit_sandbox(machine: SystemdContainer) -> Non
 def test_ca_bundle_reaches_the_agent_within_the_unit_sandbox(
     machine: SystemdContainer, source: str, path: str, expected: str
 ) -> None:
-    """An earlier test has started the metadata service."""
+    """This test needs the metadata service that an earlier test in this file starts."""
     folder = machine.path("/srv/input")
     inspecting_proxy.create_certificates(folder)
     shutil.copy(inspecting_proxy.__file__, folder)

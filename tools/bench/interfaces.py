@@ -200,7 +200,7 @@ def _prepare_command(aws: AwsEmulator, nodes: FakeNodes, command: str) -> None:
 
 
 def render(data: Mapping[str, Any]) -> str:
-    """Return the method and the table for the data of `measure_interfaces`."""
+    """Return the section of the benchmarks page for the data of `measure_interfaces`."""
     labels = {key: f"{value:,} {_LABELS.get(key, key)}" for key, value in data["large"].items()}
     rows = []
     for name, samples in data["samples"].items():

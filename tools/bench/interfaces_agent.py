@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import runpy
 import threading
 import time
@@ -17,6 +16,7 @@ from tests.support.agent import cibs
 from tools.bench.interfaces_cluster import FakeNodes, Size
 from tools.bench.interfaces_launcher import LOOPBACK
 from tools.bench.interfaces_meter import TIMEOUT_SECONDS, Meter, Program
+from tools.bench.large import build_history
 from tools.lab.deployment import build_agent_config
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.imds import MetadataServer
@@ -34,7 +34,6 @@ COMMANDS = {
 _DOCTOR_STATUSES = (0, 1, 2)
 """`doctor` runs all checks, and finds obstacles on a node that has no Corosync."""
 _GROUP_SIZE = 3
-_MONITOR_DIGEST = "4811cef7f7f94e3a35a70be7916cb2fd"
 _FAKE_TOOLS = {
     "attrd_updater": "",
     "corosync-cmapctl": "echo 'runtime.config.totem.token (u32) = 3000'",
@@ -58,9 +57,7 @@ def build_cib(world: World, resource_count: int) -> str:
         groups += f"<group id='g{number}'>{''.join(map(cibs.primitive, members))}</group>"
         active = nodes[0 if is_service else number % len(nodes)]
         for node in nodes:
-            histories[node] += "".join(
-                _build_history(x, is_running=node == active) for x in members
-            )
+            histories[node] += "".join(build_history(x, is_running=node == active) for x in members)
     text = cibs.cib(
         groups,
         nodes=histories,
@@ -72,18 +69,6 @@ def build_cib(world: World, resource_count: int) -> str:
     stickiness = "<nvpair id='stickiness' name='resource-stickiness' value='100'/>"
     defaults = f"<rsc_defaults><meta_attributes id='meta'>{stickiness}</meta_attributes>"
     return text.replace("</constraints>", f"</constraints>{defaults}</rsc_defaults>")
-
-
-def _build_history(name: str, *, is_running: bool) -> str:
-    """Return a history after which the scheduler needs neither a probe nor a new monitor."""
-    if not is_running:
-        return cibs.op_history(name, task="monitor", rc=7).replace("1:1:0:", "1:1:7:")
-    history = cibs.op_history(name)
-    (start,) = re.findall("<lrm_rsc_op[^>]*>", history)
-    monitor = re.sub("_(last|start)_0", "_monitor_10000", start).replace("'start'", "'monitor'")
-    for key, value in {"interval": 10_000, "call-id": 6, "op-digest": _MONITOR_DIGEST}.items():
-        monitor = re.sub(f"{key}='[^']*'", f"{key}='{value}'", monitor)
-    return history.replace(start, start + monitor)
 
 
 def measure_agent(

@@ -41,7 +41,7 @@ def _measure(function: Callable[[], object]) -> float:
     return round(statistics.median(durations), 2)
 
 
-def _build_history(name: str, *, is_running: bool) -> str:
+def build_history(name: str, *, is_running: bool) -> str:
     """Return a resource's history on a node, which leaves Pacemaker nothing to do."""
     if not is_running:
         return cibs.op_history(name, task="monitor", rc=7).replace("1:1:0:", "1:1:7:")
@@ -63,7 +63,7 @@ def _build_cib(names: list[str], resources: int) -> str:
     hosts = ["n2" if number < len(names) or number % 2 else "n1" for number in range(len(groups))]
     nodes = {
         node: "".join(
-            _build_history(name, is_running=host == node)
+            build_history(name, is_running=host == node)
             for members, host in zip(groups, hosts, strict=True)
             for name in members
         )
@@ -144,7 +144,7 @@ def measure_large() -> list[list[Any]]:
 
 
 def render(rows: list[list[Any]]) -> str:
-    """Return the method and the table."""
+    """Return the table of the results, and a paragraph on how they were measured."""
     cells = [[label, f"{a:.2f} s", f"{b:.2f} s", f"{b / a:.1f}"] for label, a, b in rows]
     method = (
         f"Each figure is the median of {_RUNS} runs. The checks use Pacemaker's real scheduler,\n"
