@@ -109,6 +109,11 @@ STATES = {
         active_node(**_LOST_N2), with_ec2_state("stopped", standby_node(ago_ms=80_000))
     ),
     "active node silent": _build(active_node(ago_ms=80_000), standby_node(**_LOST_N1)),
+    "interrupted again": _build(
+        active_node(ago_ms=80_000),
+        standby_node(**_LOST_N1),
+        alerts={"down": AlertState(NOW - 180_000)},
+    ),
     "active agent silent": _build(active_node(ago_ms=80_000), standby_node(active_on=("n1",))),
     "after a failover": _build(
         active_node(ago_ms=80_000),

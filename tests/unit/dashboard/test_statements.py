@@ -16,6 +16,7 @@ from tests.unit.dashboard.test_pages import links, page, rows, text
         ("history unreadable", "The history cannot be read", "No entries"),
         ("after a failover", "Ongoing for at least 7 s. n1 stopped reporting 80 s ago.", "Started"),
         ("active node silent", "Down for 78 s.", "at least"),
+        ("interrupted again", "First seen 3 min ago.", "Down for"),
         ("failover in progress", "Down for at least 2 s.", "EC2"),
         ("all nodes silent", "Possibly down for 3 min.", "Down for"),
         ("unknown cluster", "web not found", "at risk"),

@@ -150,9 +150,9 @@ def _format_section(notification: Notification, settings: Settings) -> str:
     lines.append(detail["impact"] and f"Impact: {detail['impact']}")
     if is_open:
         age_ms = detail["at_ms"] - detail["since_ms"]
-        lines.append(
-            f"Since: {detail['since']}" + (f" ({format_duration(age_ms)})" if age_ms else "")
-        )
+        # The problem might have paused between two checks, as in a restart loop.
+        age = f" ({format_duration(age_ms)} ago)" if age_ms else ""
+        lines.append(f"First seen: {detail['since']}{age}")
     lines.append(f"Cause: {detail['details']}" if is_open else detail["details"])
     paragraphs = [
         "\n".join(filter(None, lines)),
