@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -23,6 +24,7 @@ from tests.cluster.harness.scenario import Case, scenario
 from tests.cluster.harness.terminal import Terminal, find_install_command
 from tests.cluster.harness.variants import VARIANTS, find_missing_packages, start_cluster
 from tests.cluster.test_change_ip import replace_ip
+from tests.cluster.test_timeline import TOLERANCE_SECONDS, measure_gap_seconds, wait_for_grant
 from tests.deploy.releases import PREVIOUS_VERSION, export_previous_release
 from tests.docs.pages import read_blocks, split_commands
 from tests.support.prerequisites import require
@@ -199,6 +201,21 @@ def test_cluster_of_previous_release_is_upgraded_and_rolled_back(
     fail_over(cluster)
     with expect_no_gap_and_no_alert(cluster, events):
         roll_back_agents(cluster, previous)
+
+
+@scenario("web", migrates_from="awseip", downtime_seconds=45, moves=1, restarts=1)
+def test_previous_agents_give_a_record_with_less_detail(cluster: Cluster, previous: Path) -> None:
+    set_up_previous_release(cluster, previous)
+    deploy(cluster, ROOT)
+    cluster.power_off(cluster.active)
+    summary = wait_for_grant(cluster)["summary"]
+    pattern = r"Interrupted for about (\d+) s, plus any time until the service had started: n. "
+    match = re.match(pattern + "became unreachable", summary)
+    assert match, summary
+    # Those agents do not report the time that Corosync needs to detect the loss.
+    missing_seconds = measure_gap_seconds(cluster) - int(match[1])
+    cluster.log(f"RECORD lacks {missing_seconds:.1f} s: {summary}")
+    assert abs(missing_seconds) <= TOLERANCE_SECONDS
 
 
 @scenario("web", migrates_from="awseip", downtime_seconds=70, moves=2, restarts=2)

@@ -43,8 +43,9 @@ def list_steps(
     if not cluster.is_joined or holder.state == ServiceState.UNKNOWN:
         return set(seen)
     is_unclean = holder.name in cluster.unclean
+    disabled = {Milestone.DISABLED} if service.has_disabled_part else set()
     if not (holder.is_lost or is_unclean or holder.state in INTERRUPTED_STATES):
-        return {Milestone.SERVED}
+        return {Milestone.SERVED, *disabled}
     # A third node can serve with its fallback, although the arbiter still names the old holder.
     active = set(service.active_on)
     is_elsewhere = active and active.isdisjoint((holder.name, cluster.node_name))
@@ -66,4 +67,4 @@ def list_steps(
         Milestone.FENCED: Milestone.UNCLEAN in seen
         and cluster.fencing.get(holder.name) == FencingState.CLEAN,
     }
-    return {*seen, *(step for step, is_true in steps.items() if is_true)}
+    return {*seen, *disabled, *(step for step, is_true in steps.items() if is_true)}

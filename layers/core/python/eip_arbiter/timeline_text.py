@@ -9,6 +9,7 @@ from eip_arbiter.text import format_duration, format_time
 _PROMPT_MS = 4_000
 """A later confirmation suggests that EC2's response to an earlier call was slow or lost."""
 _STEPS = {
+    Milestone.DISABLED: "Pacemaker showed the service or a part of it as disabled",
     Milestone.CLAIMED: "{old} last reported the resource as running",
     Milestone.BROKEN: "{old} became unreachable, as estimated from Corosync's token timeout",
     Milestone.LOST: "{new} saw {old} as unreachable",
@@ -66,7 +67,12 @@ def _describe_length(timeline: Timeline) -> str:
         extras.append("up to the monitor's interval")
     if duration_ms is None:
         duration_ms = arrived_at_ms - timeline.since_ms
-        extras.append("any time until the service had started")
+        is_disabled = Milestone.DISABLED in times
+        extras.append(
+            "any time in which a part of the service was disabled or starting"
+            if is_disabled
+            else "any time until the service had started"
+        )
     length = f"{'up to' if is_upper_bound(timeline) else 'about'} {_round(max(1000, duration_ms))}"
     return ", plus ".join([f"Interrupted for {length}", *extras])
 
