@@ -7,6 +7,7 @@ resource is active on multiple nodes, so n2 has the IP in such scenarios.
 
 import pytest
 
+from tests.cluster.harness.observer import NO_RECOVERY_SECONDS
 from tests.cluster.harness.procedures import Procedure
 from tests.cluster.harness.scenario import ONE_MOVE, scenario
 from tools.lab.cluster import network
@@ -24,11 +25,14 @@ def wait_until_merged(cluster):
 
 def break_links(cluster):
     for seconds in BREAK_SECONDS:
+        if cluster.is_control:  # A service that stays down is a result, and not a timeout.
+            cluster.max_downtime_seconds = sum(cluster.measure_gaps()) + NO_RECOVERY_SECONDS
         cluster.partition(cluster.standby)
         cluster.observe(seconds)
         if cluster.is_control:  # It might never settle.
             cluster.rejoin()
             cluster.observe(25)
+            cluster.wait_until_served()
         else:
             wait_until_merged(cluster)
 
