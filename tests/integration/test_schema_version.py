@@ -16,8 +16,8 @@ from eip_arbiter.api.handler import ACTIONS
 from eip_arbiter.api.requests import RefusedError
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.dashboard.pages import Dashboard
-from eip_contract.report import SCHEMA_VERSION, SchemaVersionError
-from eip_contract.state_item import to_attribute
+from eip_contract.report import REPORT_VERSION, SchemaVersionError
+from eip_contract.state_item import TABLE_VERSION, to_attribute
 
 from tests.integration.arbitration.test_function_url import call_url
 from tests.integration.arbitration.test_instance_states import change_instance_state
@@ -29,27 +29,28 @@ from tests.support.local_reconciler import LocalReconciler, SingleClusterEc2
 from tests.support.stack_fixtures import NewCluster
 
 REQUESTS = Path(__file__).parents[2] / "events/invoke"
-OLDER, NEWER = SCHEMA_VERSION - 1, SCHEMA_VERSION + 1
-# Each case has the value in a report, the attribute in an item, and the phrase in the error.
-VERSIONS: dict[str, tuple[Any, Any, str]] = {
-    "older": (OLDER, {"N": str(OLDER)}, f"schema version {OLDER}"),
-    "newer": (NEWER, {"N": str(NEWER)}, f"schema version {NEWER}"),
-    "missing": (None, None, "no schema version"),
-    "text": (str(SCHEMA_VERSION), {"S": str(SCHEMA_VERSION)}, f"schema version '{SCHEMA_VERSION}'"),
-    "boolean": (True, {"BOOL": True}, "schema version true"),
-}
+VERSIONS = ("older", "newer", "missing", "text", "boolean")
 
 
-def format_error(subject: str, case: str) -> str:
-    return f"{subject} has {VERSIONS[case][2]}, but version {SCHEMA_VERSION} is required; upgrade"
+def build_case(case, required):
+    """Return the value in a report, the attribute in an item, and the phrase in the error."""
+    value, attribute, found = {
+        "older": (required - 1, {"N": str(required - 1)}, f"schema version {required - 1}"),
+        "newer": (required + 1, {"N": str(required + 1)}, f"schema version {required + 1}"),
+        "missing": (None, None, "no schema version"),
+        "text": (str(required), {"S": str(required)}, f"schema version '{required}'"),
+        "boolean": (True, {"BOOL": True}, "schema version true"),
+    }[case]
+    return value, attribute, f"has {found}, but version {required} is required; upgrade"
 
 
 def store_version(cluster: Cluster, case: str, **attributes: Any) -> str:
     """Give the cluster's state item another version, and return the expected error."""
-    item = {**cluster.item(), "schema_version": VERSIONS[case][1], **attributes}
+    _, attribute, error = build_case(case, TABLE_VERSION)
+    item = {**cluster.item(), "schema_version": attribute, **attributes}
     item = {name: value for name, value in item.items() if value}
     cluster.local.dynamodb.put_item(TableName=cluster.table_name, Item=item)
-    return format_error("stored state", case)
+    return f"stored state {error}"
 
 
 @contextmanager
@@ -74,9 +75,10 @@ def assert_rejected_by_both_transports(
 
 @pytest.mark.parametrize("case", VERSIONS)
 def test_report_with_another_version_is_rejected(cluster: Cluster, case: str) -> None:
-    detail = cluster.claims("n2").to_detail() | {"schema_version": VERSIONS[case][0]}
+    value, _, error = build_case(case, REPORT_VERSION)
+    detail = cluster.claims("n2").to_detail() | {"schema_version": value}
     detail = {name: value for name, value in detail.items() if value is not None}
-    assert_rejected_by_both_transports(cluster, detail, format_error("the report", case))
+    assert_rejected_by_both_transports(cluster, detail, f"the report {error}")
 
 
 @pytest.mark.slow_after_first
@@ -161,7 +163,7 @@ def test_reconciler_skips_an_item_with_another_version_and_checks_the_other_clus
     assert gauges["Unchecked"] == 1
     assert store.read_last_check(local_reconciler.cluster.id).assignments
 
-    item = {**refused.item(), "schema_version": to_attribute(SCHEMA_VERSION)}
+    item = {**refused.item(), "schema_version": to_attribute(TABLE_VERSION)}
     local.dynamodb.put_item(TableName=refused.table_name, Item=item)
     reconciler({}, FakeLambdaContext(60_000))
     assert refused.world.holder() == "n2", "only the version prevented the move"
@@ -169,5 +171,5 @@ def test_reconciler_skips_an_item_with_another_version_and_checks_the_other_clus
 
 @pytest.mark.parametrize("attribute", [{"N": "4.5"}, {"SS": ["4"]}, {"NULL": True}, {"L": []}])
 def test_agent_names_the_required_version_for_any_attribute_type(attribute: Any) -> None:
-    with pytest.raises(AwsError, match=f"but version {SCHEMA_VERSION} is required"):
+    with pytest.raises(AwsError, match=f"but version {TABLE_VERSION} is required"):
         _parse_state("web", {"Item": {"schema_version": attribute}})

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any, NamedTuple
 
-from eip_contract.report import INVALID_TEXT, SCHEMA_VERSION
+from eip_contract.report import INVALID_TEXT, REPORT_VERSION
 
 from tests import ROOT
 
@@ -60,8 +60,8 @@ REJECTED_BY_SCHEMA = (
     Mutation("detail", "{not json", "malformed"),
     Mutation("detail/schema_version", ABSENT, "schema_version"),
     Mutation("detail/schema_version", True, "schema_version"),
-    Mutation("detail/schema_version", SCHEMA_VERSION - 1, "schema_version"),
-    Mutation("detail/schema_version", SCHEMA_VERSION + 1, "schema_version"),
+    Mutation("detail/schema_version", REPORT_VERSION - 1, "schema_version"),
+    Mutation("detail/schema_version", REPORT_VERSION + 1, "schema_version"),
     Mutation("detail/instance_id", "i-web", "malformed"),
     Mutation("detail/node_name", "n" * 65, "malformed"),
     Mutation("detail/node_name", "n1\nERROR all is lost", "malformed"),

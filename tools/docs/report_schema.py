@@ -11,7 +11,7 @@ from types import NoneType
 from typing import Annotated, Any, get_args, get_origin
 
 from eip_contract.records import DROP, MaxEntries, list_fields
-from eip_contract.report import SCHEMA_VERSION, NodeReport
+from eip_contract.report import REPORT_VERSION, NodeReport
 
 from tests import ROOT
 
@@ -28,14 +28,14 @@ def render_page() -> str:
     report = _describe_record(NodeReport)
     schema = {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
-        "title": f"Node Report, version {SCHEMA_VERSION}",
+        "title": f"Node Report, version {REPORT_VERSION}",
         "description": (
             "One node's complete view of its cluster. Unknown keys are ignored. `make docs` "
             "generates this file from layers/contract/python/eip_contract/report.py."
         ),
         "type": "object",
         "required": ["schema_version", *report["required"]],
-        "properties": {"schema_version": {"const": SCHEMA_VERSION}, **report["properties"]},
+        "properties": {"schema_version": {"const": REPORT_VERSION}, **report["properties"]},
     }
     return json.dumps(schema, indent=2) + "\n"
 

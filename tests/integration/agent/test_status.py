@@ -8,7 +8,7 @@ import signal
 import subprocess
 
 import pytest
-from eip_contract.report import SCHEMA_VERSION
+from eip_contract.state_item import TABLE_VERSION
 
 from tests.support.agent.fake_node import ME, PUBLIC_IP, FakeNode, wait_until
 from tests.support.agent.hostile import build_response
@@ -91,9 +91,9 @@ def test_reports_that_the_arbiter_stops_processing_are_a_problem(node: FakeNode)
 
 @pytest.mark.slow
 def test_state_with_another_schema_version_is_an_error_in_log_and_status(node: FakeNode) -> None:
-    node.region.schema_version = SCHEMA_VERSION + 1
+    node.region.schema_version = TABLE_VERSION + 1
     start_with_fast_heartbeats(node)
-    error = f"has schema version {SCHEMA_VERSION + 1}, but version {SCHEMA_VERSION} is required"
+    error = f"has schema version {TABLE_VERSION + 1}, but version {TABLE_VERSION} is required"
     assert "The IP's location is unknown" in wait_for_status(node, error, 1)
     node.wait_for_log(error)
 

@@ -15,7 +15,7 @@ from eip_agent.aws.imds import Identity
 from eip_agent.config import Settings
 from eip_arbiter.arbitration.handler import ArbitrationHandler
 from eip_contract.address import Ec2Observation, Phase
-from eip_contract.report import SCHEMA_VERSION, NodeReport
+from eip_contract.report import REPORT_VERSION, NodeReport
 from eip_contract.state import ClusterState
 from eip_contract.state_item import parse_state_item
 
@@ -150,7 +150,7 @@ def test_report_is_rejected_if_the_caller_is_not_the_node(
         {},
         {"schema_version": 1},
         {"schema_version": 2},
-        {"schema_version": SCHEMA_VERSION},
+        {"schema_version": REPORT_VERSION},
         {"schema_version": 99},
     ],
 )

@@ -8,8 +8,7 @@ from typing import Any
 import pytest
 from eip_arbiter.aws import fleet_store
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
-from eip_contract.report import SCHEMA_VERSION
-from eip_contract.state_item import to_attribute
+from eip_contract.state_item import TABLE_VERSION, to_attribute
 
 from tests.support.local_reconciler import LocalReconciler, SingleClusterEc2
 from tools.lab.emulator.cloud import AwsEmulator
@@ -55,7 +54,7 @@ def test_failed_check_of_one_cluster_does_not_block_other_clusters(
     local_reconciler: LocalReconciler,
 ) -> None:
     broken: Any = {"pk": {"S": "cluster#0-broken"}, "sk": {"S": "state"}}
-    broken["schema_version"] = to_attribute(SCHEMA_VERSION)
+    broken["schema_version"] = to_attribute(TABLE_VERSION)
     local_reconciler.local.dynamodb.put_item(
         TableName=local_reconciler.cluster.table_name, Item=broken
     )

@@ -28,8 +28,8 @@ from eip_agent.config import Settings
 from eip_contract.address import ElasticIp, FloatingIp
 from eip_contract.envelope import parse_envelope
 from eip_contract.records import to_map
-from eip_contract.report import SCHEMA_VERSION, NodeReport, parse_report
-from eip_contract.state_item import to_attribute
+from eip_contract.report import NodeReport, parse_report
+from eip_contract.state_item import TABLE_VERSION, to_attribute
 
 from tests.support.builders import last_report, node_report
 from tools.lab.simulated.node import LAUNCHER, NodeStatus, SimulatedNode
@@ -67,7 +67,7 @@ class FakeRegion:
     cluster_exists: bool = True
     untagged: bool = False
     peer_seq: int = 5
-    schema_version: object = SCHEMA_VERSION
+    schema_version: object = TABLE_VERSION
     resource: str = "eip"
     public_ips: list[str] = field(default_factory=list)
     behavior: str = "ok"

@@ -1,8 +1,7 @@
 """This version reads the reports and the stored items of earlier releases without losing a value.
 
 Never edit a file in `releases/`. If one of these tests fails, an upgrade would break running
-clusters. Make the change compatible, or raise `SCHEMA_VERSION` and delete the old files, in which
-case every user needs a new stack.
+clusters. Make the change compatible, or follow "Change a format" in CONTRIBUTING.md.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from tests.support.stored_items import encode_sample_state
 RELEASES = sorted(Path(__file__).with_name("releases").glob("*.json"))
 
 DROPPED_FROM_CHECK_ITEM = ("/result/seen_tags/", "/result/lost_tags/")
-"""Fields that only informed. Version 0.6.0 has defaults for them, so it still reads the item."""
+"""Notes on optional tags that only 0.6.0 wrote, and that no later release has a use for."""
 
 
 @pytest.fixture(params=RELEASES, ids=lambda path: path.stem)

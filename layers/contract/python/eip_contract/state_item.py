@@ -16,9 +16,16 @@ from typing import Any
 
 from eip_contract.address import Address
 from eip_contract.records import from_map, to_map
-from eip_contract.report import SCHEMA_VERSION, SchemaVersionError
+from eip_contract.report import SchemaVersionError
 from eip_contract.state import ClusterState, Node
 from eip_contract.validation import MAX_COUNTER
+
+TABLE_VERSION = 7
+"""The `schema_version` of a state item, which covers the format of the whole table.
+
+Raise it only for a change that `records` describes as incompatible. That release and every later
+one must still read all earlier versions from 7 on.
+"""
 
 STATE_SORT_KEY = "state"
 """The sort key of the state item."""
@@ -137,12 +144,12 @@ def require_schema_version(item: Mapping[str, Mapping[str, Any]]) -> None:
     """Check the version of a state item in DynamoDB's JSON format, before anything else is read.
 
     Raises:
-        SchemaVersionError: The item does not have `SCHEMA_VERSION`.
+        SchemaVersionError: The item does not have `TABLE_VERSION`.
     """
     attribute = item.get("schema_version")
-    if attribute != to_attribute(SCHEMA_VERSION):
+    if attribute != to_attribute(TABLE_VERSION):
         try:
             version = attribute and from_attribute(attribute)
         except ValueError:
             version = attribute
-        raise SchemaVersionError("the cluster's stored state", version)
+        raise SchemaVersionError("the cluster's stored state", version, TABLE_VERSION)

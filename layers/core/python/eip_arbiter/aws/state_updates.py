@@ -10,9 +10,14 @@ from typing import Any
 
 from eip_contract.address import Address
 from eip_contract.records import to_map
-from eip_contract.report import SCHEMA_VERSION
 from eip_contract.state import ClusterState
-from eip_contract.state_item import NODE_MAPS, encode_address, encode_node, to_attribute
+from eip_contract.state_item import (
+    NODE_MAPS,
+    TABLE_VERSION,
+    encode_address,
+    encode_node,
+    to_attribute,
+)
 
 _UNUSED_BY_AGENTS = {
     "decision": ("rule", "move_reason", "changed_at_ms", "deadline_ms"),
@@ -69,7 +74,7 @@ def encode_state_for_nodes(state: ClusterState) -> dict[str, Any]:
     """Return the attributes of the state item that the agent on each node reads."""
     nodes = state.nodes.values()
     return {
-        "schema_version": SCHEMA_VERSION,
+        "schema_version": TABLE_VERSION,
         "version": state.version,
         "nodes": {node.instance_id: encode_node(node) for node in nodes},
         "reports": {node.instance_id: to_map(node.report) for node in nodes if node.report},
