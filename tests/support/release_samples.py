@@ -1,7 +1,7 @@
 """Saves samples of this version's reports and stored data, which later versions must still read.
 
-Run `python -m tests.support.release_samples` for a release that adds a field.
-`test_released_formats.py` and `test_stored_data.py` in `tests/unit/contract` read the samples.
+Run `python -m tests.support.release_samples` for each release. The tests in `tests/unit/contract`
+read the samples, and the list of the release's documented names.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from eip_agent import __version__
 
 from tests import ROOT
 from tests.integration.store.test_stored_formats import CHECK_ITEM, HISTORY_ENTRY, STATE_ITEM
+from tests.support.public_names import list_public_names
 from tests.support.stored_samples import build_stored_samples
 
 
@@ -28,7 +29,11 @@ def build_samples() -> dict[str, Any]:
 
 
 if __name__ == "__main__":
-    for folder, build in (("releases", build_samples), ("releases/stored", build_stored_samples)):
+    for folder, build in {
+        "releases": build_samples,
+        "releases/stored": build_stored_samples,
+        "releases/names": lambda: list_public_names(ROOT),
+    }.items():
         file = ROOT / f"tests/unit/contract/{folder}/{__version__}.json"
         if file.exists():  # The samples of a release never change.
             print(f"Kept {file}")  # noqa: T201

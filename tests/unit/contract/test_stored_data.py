@@ -12,6 +12,7 @@ from pathlib import Path
 from xml.etree import ElementTree as ET
 
 import pytest
+from eip_agent import removed_resources
 from eip_agent.config import Settings, load_settings
 from eip_agent.pacemaker.setup import definitions, edits
 from eip_agent.storage import FileStorage
@@ -105,6 +106,12 @@ def test_saved_state_of_the_fallback_keeps_every_value(samples, tmp_path):
     assert list_lost_paths(json.loads(text), json.loads((tmp_path / name).read_text())) == []
 
 
+def test_removed_resources_are_read(tmp_path):
+    (tmp_path / "removed.json").write_text('{"owner": ["web", "table"], "resources": ["old"]}')
+    settings = Settings(cluster_id="web", table="table", state_dir=str(tmp_path))
+    assert removed_resources.load(settings) == ["old"]
+
+
 @pytest.mark.parametrize("agent", ["awseip", "aws-vpc-move-ip"])
 def test_saved_definition_is_restored_before_and_after_another_setup(samples, agent):
     sample = samples["definitions"][agent]
@@ -114,8 +121,11 @@ def test_saved_definition_is_restored_before_and_after_another_setup(samples, ag
         assert canonicalize(definitions.build_original(each)) == canonicalize(mover)
 
 
-def test_marker_of_an_unfinished_setup_keeps_every_value(samples):
+@pytest.mark.parametrize("added", [{}, {"later_key": 1}])
+def test_marker_of_an_unfinished_setup_keeps_every_value(samples, added):
     record, maintenance_mode = ET.fromstring(samples["marker"]["patch"]).iterfind("change/*")
+    (pair,) = record.iter("nvpair")
+    pair.set("value", json.dumps(json.loads(pair.get("value")) | added))
     cib = ET.Element("cib")
     section = ET.SubElement(ET.SubElement(cib, "configuration"), "crm_config")
     ET.SubElement(section, "cluster_property_set", id="options").append(maintenance_mode)

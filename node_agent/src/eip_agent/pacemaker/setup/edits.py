@@ -148,7 +148,10 @@ def find_marker(cib: ET.Element) -> Marker | None:
     """Return the record of an unfinished swap, unless an operator has ended maintenance mode."""
     value = get_property(cib, MARKER_NAME)
     is_in_maintenance = get_property(cib, MAINTENANCE_MODE).lower() not in ("", *FALSE_VALUES)
-    return Marker(**json.loads(value)) if value and is_in_maintenance else None
+    if not (value and is_in_maintenance):
+        return None
+    fields = json.loads(value)  # A later version can have added keys.
+    return Marker._make(fields[name] for name in Marker._fields)
 
 
 def list_marker_deletions(cib: ET.Element) -> list[Command]:
