@@ -19,8 +19,8 @@ from tools.acceptance.plan import format_plan
 from tools.acceptance.run import Run
 from tools.acceptance.runner import ExitStatus, clean_up, run_acceptance_test
 from tools.acceptance.sam import Sam
+from tools.acceptance.session import RunSession
 from tools.acceptance.web_client import find_public_ip
-from tools.credentials import Session
 
 _CONFIG = Config(retries={"mode": "standard", "total_max_attempts": 5})
 _S3_CONFIG = Config(
@@ -105,7 +105,7 @@ def main(argv: Sequence[str] | None = None, session: Any = None) -> ExitStatus:
         print(format_plan(args.name), end="")
         return ExitStatus.PASSED
     try:
-        session = session or Session(args.profile, args.region)
+        session = session or RunSession(args.profile, args.region)
         run = connect(session, args)
         if not args.yes:
             print(f"Found: {', '.join(find_resources(run)) or 'nothing'}")

@@ -43,8 +43,6 @@ _THROTTLING_CODES = frozenset(
     }
 )
 """The throttling errors of EC2, IAM, Systems Manager, STS, AWS Sign-In and IAM Identity Center."""
-_REFRESH_MARGIN_SECONDS = 600
-"""botocore stops using temporary credentials this long before they expire."""
 
 
 class CredentialsError(exceptions.BotoCoreError):
@@ -91,22 +89,6 @@ class Session(boto3.Session):
         client.meta.events.register("provide-client-params", self._refresh_credentials)
         client.meta.events.register("after-call", self._check_response)
         return client
-
-    def require_mfa_lifetime(self, seconds: int) -> None:
-        """Raise `CredentialsError` if an MFA session, which cannot be renewed, ends too soon."""
-        seconds += _REFRESH_MARGIN_SECONDS
-        for name in self._mfa_profiles:
-            credentials: Any = Session(name, self.region_name).get_credentials()
-            with self._explain_errors():
-                credentials.get_frozen_credentials()
-            if credentials.refresh_needed(seconds):
-                hours = seconds // 3600 + 1
-                raise CredentialsError(
-                    problem=f"The MFA session of {name} ends within {seconds // 60} minutes",
-                    remediation=f"The role must allow sessions of {hours} hours. Delete the old "
-                    f"session from {JSONFileCache.CACHE_DIR}. Run: aws configure set "
-                    f"duration_seconds {hours * 3600} --profile {shlex.quote(name)}",
-                )
 
     def _load_credentials(self) -> Any:
         with self._explain_errors():

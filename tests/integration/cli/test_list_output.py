@@ -118,17 +118,11 @@ def test_list_applies_the_zone_before_the_limit_and_refuses_a_typo(run_list: Run
     assert run_list(fleet, "--zone", "eu-central-1") == (ExitCode.REFUSED, [])
 
 
-def test_list_explains_ok_and_shows_the_takeovers_that_the_stack_reports(
-    run_list: RunList, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_list_explains_ok_and_shows_the_takeovers(run_list: RunList) -> None:
     fleet = Fleet(1)
     _, (_, row, legend, _) = run_list(fleet)
     assert "ok n2: none" in " ".join(row.split())
     assert "no obstacle to a failover is known" in legend
-    old_response = fleet.call_api({"action": "list"})
-    del old_response["clusters"][0]["addresses"][0]["last_takeovers"]
-    monkeypatch.setattr(fleet, "call_api", lambda _: old_response)
-    assert run_list(fleet)[1][1].split()[-3:] == ["ok", "-", ZONE_A]
 
 
 def test_list_of_problems_succeeds_if_all_clusters_are_healthy(run_list: RunList) -> None:

@@ -1,4 +1,4 @@
-"""Parses the durations that operators type. The CLI and the API accept the same forms."""
+"""Parses and formats durations, so that the CLI and the arbiter use the same forms."""
 
 from __future__ import annotations
 
@@ -15,6 +15,8 @@ _SECONDS_PER_UNIT = {
     )
     for name in names.split()
 }
+_DURATION_UNITS = (("s", 1, 120), ("min", 60, 120), ("h", 3600, 48))
+"""The symbol of each unit, its seconds, and the number at which the next unit begins."""
 DURATION_PART = re.compile(r"\s*([0-9]{1,9}(?:\.[0-9]+)?)\s*([A-Za-z]+)\s*")
 """A number and its unit. A duration such as `1h30m` has several parts."""
 
@@ -29,3 +31,15 @@ def parse_seconds(text: str) -> int | None:
     if not parts or DURATION_PART.sub("", text) or not all(unit for _, unit in parts):
         return None
     return round(sum(number * unit for number, unit in parts))
+
+
+def format_duration(ms: int) -> str:
+    """Format a duration, rounded down to one unit: `95 s`, `12 min`, `30 h` or `4 days`.
+
+    A negative duration is shown as `0 s`.
+    """
+    seconds = max(0, ms) // 1000
+    for symbol, unit_seconds, limit in _DURATION_UNITS:
+        if seconds // unit_seconds < limit:
+            return f"{seconds // unit_seconds} {symbol}"
+    return f"{seconds // 86_400} days"

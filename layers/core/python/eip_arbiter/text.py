@@ -10,14 +10,14 @@ import re
 from collections.abc import Iterable
 from datetime import UTC, datetime
 
+from eip_contract.durations import format_duration
+
 MANUAL_MOVE_ADVICE = (
     "If this error persists and the service is down, move the floating IP manually. "
     "See 'Arbiter unreachable' in EIP Arbiter's file docs/runbook.md"
 )
 """What an operator can do while the arbiter cannot use DynamoDB."""
 
-_DURATION_UNITS = (("s", 1, 120), ("min", 60, 120), ("h", 3600, 48))
-"""Each unit's symbol, its length in seconds, and the count at which the next unit takes over."""
 
 _SAFE_REPLACEMENTS = str.maketrans(dict(zip('<>"“”`\\', "()''''/", strict=True)))
 """Replacements for the characters that are unsafe in a message.
@@ -62,18 +62,6 @@ def join_names(names: Iterable[str]) -> str:
     """Join one or more names into an English list, such as `n1, n2 and n3`."""
     *leading, last = names
     return f"{', '.join(leading)} and {last}" if leading else last
-
-
-def format_duration(ms: int) -> str:
-    """Format a duration, rounded down to one unit: `95 s`, `12 min`, `30 h` or `4 days`.
-
-    A negative duration is shown as `0 s`.
-    """
-    seconds = max(0, ms) // 1000
-    for symbol, unit_seconds, limit in _DURATION_UNITS:
-        if seconds // unit_seconds < limit:
-            return f"{seconds // unit_seconds} {symbol}"
-    return f"{seconds // 86_400} days"
 
 
 def format_age(ms: int) -> str:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from eip_contract.durations import format_duration
 from eip_contract.history import HistoryEntry, Milestone, Timeline
 
-from eip_arbiter.text import format_duration, format_time
+from eip_arbiter.text import format_time
 
 _PROMPT_MS = 4_000
 """A later confirmation suggests that EC2's response to an earlier call was slow or lost."""

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from botocore.exceptions import BotoCoreError, ClientError
+from eip_contract.durations import format_duration
 
 from eip_arbiter.arbitration.notifications import (
     ADDRESS_MOVED,
@@ -23,7 +24,7 @@ from eip_arbiter.config import Settings
 from eip_arbiter.health.models import CRITICAL
 from eip_arbiter.health.problems import TABLE
 from eip_arbiter.ports import Telemetry
-from eip_arbiter.text import build_command, defang_links, format_duration, format_time
+from eip_arbiter.text import build_command, defang_links, format_time
 
 # SNS accepts a subject of 99 characters and a message of 256 KB. See
 # https://docs.aws.amazon.com/sns/latest/api/API_Publish.html
