@@ -25,7 +25,13 @@ NAVIGATION = {
         "docs/deploy",
         "docs/leave",
     ],
-    "Operate": ["docs/operations", "docs/monitoring", "docs/runbook"],
+    "Operate": [
+        "docs/operations",
+        "docs/changes",
+        "docs/upgrade",
+        "docs/monitoring",
+        "docs/runbook",
+    ],
     "Understand": ["docs/how-it-works", "docs/demo", "docs/faq", "docs/security"],
     "Reference": [
         "docs/reference/cli",

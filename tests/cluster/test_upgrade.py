@@ -1,6 +1,6 @@
 """A cluster that the previous release has set up is upgraded and rolled back while a client runs.
 
-The steps are those of "Upgrade" and "Roll back" in docs/operations.md. `tests/deploy` updates the
+The steps are those in docs/upgrade.md. `tests/deploy` updates the
 stack with the real SAM CLI.
 """
 
@@ -62,7 +62,7 @@ def run_cli(cluster: Cluster, source: Path, command: str) -> str:
 
 
 def find_documented_command(heading: str, start: str) -> str:
-    blocks = read_blocks("operations.md", heading)
+    blocks = read_blocks("upgrade.md", heading)
     commands = [command for block in blocks for command in split_commands(block.text)]
     (command,) = (command for command in commands if command.startswith(start))
     return command
@@ -88,6 +88,10 @@ def install_agent(cluster: Cluster, node: str, command: str, version: str) -> No
         cluster.wait(lambda: not cluster.machines.node(node).pids("eip-agent"), "the agent exits")
         cluster.start_agent(node)
     cluster.wait(lambda: read_versions(cluster).get(node, "").startswith(version), "it reports")
+
+
+def leave_after_rollback(cluster: Cluster) -> None:
+    leave(cluster, pause_seconds=30)  # The docs of the previous version require that pause.
 
 
 def read_versions(cluster: Cluster) -> dict[str, str]:
@@ -135,7 +139,7 @@ def set_up_previous_release(cluster: Cluster, previous: Path) -> None:
 
 def find_upgrade_command(cluster: Cluster) -> str:
     """Run the documented `join`, and return the command that upgrades a node's agent."""
-    join = find_documented_command("Upgrade", "eip-arbiter join")
+    join = find_documented_command("Install a new release", "eip-arbiter join")
     return find_install_command(run_cli(cluster, ROOT, join))
 
 
@@ -230,5 +234,5 @@ def test_replaced_ip_is_kept_after_a_rollback(cluster: Cluster, previous: Path) 
         deploy(cluster, previous)
     fail_over(cluster)
     assert set(read_versions(cluster).values()) == {PREVIOUS_VERSION}
-    leave(cluster, pause_seconds=30)  # The docs of the previous version require that pause.
+    leave_after_rollback(cluster)
     move_with_resource_agent(cluster)

@@ -93,7 +93,7 @@ def test_unsupported_python_is_refused_and_the_suggested_retry_works(
     environment = (project / stamp).parent
     assert not environment.exists()
 
-    # An earlier version of the Makefile may have left an environment with that Python.
+    # The retry must also replace an existing environment that has the unsupported Python.
     (environment / "bin").mkdir(parents=True)
     (environment / "bin/python").symlink_to(fake_python)
     run(project, *error.splitlines()[0].partition("Run: ")[2].split())

@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.nightly, pytest.mark.timeout(900)]
 
 def deploy(aws: Emulator, checkout: Path) -> None:
     """Run the documented command in a checkout, and confirm the change set."""
-    (block,) = read_blocks("operations.md", "Upgrade")
+    (block,) = read_blocks("upgrade.md", "Install a new release")
     check(aws.run(split_commands(block.text)[0], checkout, "y\n"))
 
 

@@ -11,7 +11,7 @@ from tests.support.iam.evaluator import Request, evaluate
 from tools.lab.emulator.cloud import AwsEmulator
 
 SOURCES = ("cli/src", "functions", "layers", "node_agent/src", "node_agent/packaging")
-TEXT_FILES = ("docs/runbook.md", "docs/operations.md", "docs/man/*")
+TEXT_FILES = ("docs/runbook.md", "docs/operations.md", "docs/changes.md", "docs/man/*")
 COMMAND = re.compile(r"\baws\s+([a-z][a-z0-9-]+)\s+([a-z][a-z0-9-]+)([^`\n]*)")
 READ_ONLY = re.compile(r":(Describe|Get|List|Filter|Receive|Detect|Lookup|Query|Scan|Simulate)")
 

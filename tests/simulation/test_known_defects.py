@@ -1,4 +1,4 @@
-"""Generated seeds find the defects of version 0.6.0, and pass with their fixes.
+"""Generated seeds find each of some known defects, and pass with its fix.
 
 A change to `make_plan` or to the model can give a seed another run. To find a new seed, undo the
 fix, run `python -m tests.simulation --seeds 2000`, and choose a seed whose plan has no waits.

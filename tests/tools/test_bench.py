@@ -162,8 +162,8 @@ def test_summary_of_nginx_ends_with_the_events_that_fencing_decides() -> None:
     ]
 
 
-@pytest.mark.parametrize(("seconds", "is_shown"), [(5, False), (10, True), (15, True)])
-def test_summary_omits_a_rare_event_only_if_arbiter_is_better(seconds: int, is_shown: bool) -> None:
+@pytest.mark.parametrize(("seconds", "is_shown"), [(5, False), (10, False), (15, True)])
+def test_summary_shows_a_rare_event_if_awseip_is_better(seconds: int, is_shown: bool) -> None:
     data = {"lambda-outage": {"awseip": build_runs(10), "EIP Arbiter": build_runs(seconds)}}
     table = downtime_tables.render_summary({"nginx": {"data": data}}, "nginx")
     assert ("Lambda" in table) == is_shown

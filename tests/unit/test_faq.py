@@ -32,7 +32,7 @@ def test_each_fixed_timer_has_its_value() -> None:
         "A request fails": REQUEST_TIMEOUT_MS,
         "The installer": 1000 * installer["CONFIRMATION_TIMEOUT_SECONDS"],
     }
-    rows = re.findall(r"(?m)^\| ([^|]+) \| \D*(\d+) s\b", (ROOT / "docs/faq.md").read_text())
+    rows = re.findall(r"(?m)^\| ([^|]+) \| [^|\d]*(\d+) s\b", (ROOT / "docs/faq.md").read_text())
     documented_ms = {
         next((key for key in expected_ms if key in timer), timer): 1000 * int(seconds)
         for timer, seconds in rows

@@ -21,6 +21,7 @@ SERVICES = {"nginx": "nginx", "postgres": "PostgreSQL"}
 SOLUTIONS = {"awseip": "awseip", "tuned-awseip": "Tuned awseip", "eip-arbiter": ARBITER}
 TIE_SECONDS = 2.0
 """Pacemaker's own reaction varies, so a smaller difference between two medians decides nothing."""
+_TIE = "About equal"
 CASES = {
     "api-errors": "Credentials and EC2 API fail for 2 min",
     "manual-move": "Someone moves the IP by hand",
@@ -47,10 +48,7 @@ SHARED_CELLS = {
     ("short-token", ARBITER): "recipe",
 }
 """The case whose runs a cell shows, by the cell's case and solution, if the two are the same."""
-_COMMON_CASES = (
-    *("manual-move", "partition", "switchover", "switchover-delay"),
-    *("power-loss", "power-loss-delay", "recipe"),
-)
+_COMMON_CASES = ("api-errors", "manual-move", "partition", "switchover", "power-loss", "recipe")
 _FENCING_CASES = ("partition", "power-loss")
 """The cases in which fencing decides the downtime, whichever solution moves the IP."""
 
@@ -58,15 +56,15 @@ _FENCING_CASES = ("partition", "power-loss")
 def render_summary(results: Mapping[str, Any], service: str) -> str:
     """Return one service's short table, with the median downtime and the most writes lost.
 
-    The table has the common events, and every event in which EIP Arbiter is not better. The nginx
-    cluster has no fencing, so its table ends with the events that fencing changes.
+    The table has the common events, and every event in which EIP Arbiter is worse or has failed.
+    The nginx cluster has no fencing, so its table ends with the events that fencing changes.
     """
     titles, cases = _list_cases(results, service)
     common_labels = {CASES[name] for name in _COMMON_CASES}
     cases = [
         (label, cells)
         for label, cells in cases
-        if label in common_labels or _name_winner(cells) != ARBITER
+        if label in common_labels or _name_winner(cells) not in (ARBITER, _TIE)
     ]
     if cases and service == "nginx":
         fenced = results.get("postgres", {}).get("data", {})
@@ -162,5 +160,5 @@ def _name_winner(cells: Sequence[Runs]) -> str:
     *controls, ours = (_compute_downtime(runs) for runs in cells if runs)
     theirs = min(controls)
     if theirs == ours or abs(theirs - ours) < TIE_SECONDS:
-        return "About equal"
+        return _TIE
     return "**`awseip`**" if theirs < ours else ARBITER

@@ -75,9 +75,10 @@ _METHOD = """\
 Each operation runs at the usual size, and then with one dimension ten times as large or at its
 limit: {sizes}. One IP is an overlay IP, and each IP has its own service. The figures are those of
 the product's process, not of the emulator. A command runs once and includes Python's start, so
-small ratios are noise. A function is warm. The agent runs on a standby node, and its CPU
-time includes Pacemaker's tools, which work on a CIB file. `eip-agent run` is measured until its
-first checks have ended. **Calls** are the AWS calls that wait for each other, so each adds latency.
+small ratios are noise. A function is warm, and its fastest invocation counts. The agent runs on a
+standby node, and its CPU time includes Pacemaker's tools, which work on a CIB file. Tools that need
+a daemon are stubs. `eip-agent run` is measured until its first checks have ended. **Calls** is the
+longest chain of AWS calls that do not overlap.
 
 {table}
 

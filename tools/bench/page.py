@@ -30,7 +30,7 @@ _TEMPLATE = """\
 
 `make bench` generates this page from `tools/bench/results.json`.
 
-The benchmarks use real two-node Pacemaker clusters and
+The benchmarks of the downtime and the agent use real two-node Pacemaker clusters and
 [emulated AWS](aws-assumptions.md). **They do not include the time that AWS takes to redirect
 traffic.** Use them to compare solutions, and see [Recovery time](../how-it-works.md#recovery-time)
 for the downtime to plan for.
@@ -98,10 +98,9 @@ start and three times for a stop, so its times depend on the speed of the CPU.
 **A slow machine therefore favors EIP Arbiter.**
 
 The **tuned `awseip`** also has `on-fail=ignore` on its monitor, so a failed monitor cannot stop the
-service. It keeps the default `api_delay`, without which it never recovered from a merge in a trial
-run. It does not have `multiple-active=stop_unexpected`, which `eip-agent setup` sets. With that
-setting, two of four trial runs of the partition had only 3.4 s of downtime. In the other two, the
-merge stopped the instance that had the IP, and the service never recovered.
+service. It keeps the default `api_delay`, without which it can stay down after a merge. It does
+not have `multiple-active=stop_unexpected`, which `eip-agent setup` sets, because a merge can then
+stop the copy that has the IP, and the service can stay down.
 
 The tuned `awseip` runs only the nginx events in which a monitor fails. The last column compares
 EIP Arbiter with the better of the two configurations. **No recovery** means that the service did
@@ -129,7 +128,7 @@ the active node.|
 measurement continues for 20 s. With the IP last or a token timeout of 1 s, the measurement ends \
 after the failover.|
 |Six broken links|The link between the nodes breaks for 2, 3.5, 5, 6.5, 8 and 10 s, and the \
-cluster settles in between. The figure is the total of a run.|
+service recovers in between. The figure is the total of a run.|
 |Partition and merge|The nodes lose contact, but both reach AWS and the client. Without fencing, \
 they merge 25 s after the standby node tries to take the IP. With fencing, the fenced node is \
 started again after 25 s. The measurement continues for 20 s after both nodes are online.|

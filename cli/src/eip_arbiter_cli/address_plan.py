@@ -39,7 +39,7 @@ from eip_arbiter_cli.private_ips import (
     SEVERAL_ADDRESSES_HINT,
 )
 
-RECOVER_IP_HINT = "See 'Recover a released Elastic IP' in docs/operations.md."
+RECOVER_IP_HINT = "See 'Recover a released Elastic IP' in docs/changes.md."
 """The remediation for an Elastic IP that the cluster has, but EC2 does not."""
 
 
@@ -121,7 +121,7 @@ class AddressPlanner:
         if registered and registered["granted_by"]:
             raise PreconditionError(
                 f"{address} follows the resource {current}, which cannot change while the address "
-                "is in use. See 'Change the followed resource' in docs/operations.md."
+                "is in use. See 'Change the followed resource' in docs/changes.md."
             )
         self.warnings.append(
             f"{address} will follow the resource {resource} instead of {current}, and "

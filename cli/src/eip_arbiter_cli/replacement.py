@@ -20,7 +20,7 @@ from eip_arbiter_cli.addresses import (
 from eip_arbiter_cli.ec2_view import ClusterAddresses, Ec2View
 from eip_arbiter_cli.errors import CommandError, ExitCode
 
-_CHANGE_IP_HINT = "See 'Change the Elastic IP' in docs/operations.md."
+_CHANGE_IP_HINT = "See 'Change the Elastic IP' in docs/changes.md."
 """The remediation for an Elastic IP that cannot be replaced as requested."""
 
 

@@ -34,7 +34,7 @@ def test_table_has_the_value_of_each_constant() -> None:
         "Characters in the inline policies of a node's role": _MAX_INLINE_CHARACTERS,
         "KB in the last reports of all nodes": report.MAX_STORED_REPORTS_KB,
     }
-    assert f"names up to {MAX_SERVICE_ENTRIES} of each service" in section
+    assert f"names up to {MAX_SERVICE_ENTRIES}." in section
 
 
 def test_constants_agree_with_the_format_of_a_report() -> None:

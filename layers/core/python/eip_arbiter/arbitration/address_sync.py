@@ -223,7 +223,7 @@ def _list_replacement_errors(
     """
     if old.id in tagged_ids or old.ip not in (tag.ip, tag.replaces):
         mismatch = f"{tag.resource} is registered with {old.ip} but tagged on {tag.ip}"
-        remedy = "restore the tag, or see 'Change the Elastic IP' in docs/operations.md"
+        remedy = "restore the tag, or see 'Change the Elastic IP' in docs/changes.md"
         return (f"resource {mismatch}: {remedy}",)
     if (index := _get_private_ip_index(old)) != _get_private_ip_index(tag):
         return (f"{tag.ip} needs the tag {TAG_PRIVATE_IP_INDEX}={index}: run 'join' to set it",)
