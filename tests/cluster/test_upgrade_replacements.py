@@ -6,6 +6,7 @@ The `setup` of 0.9.0 leaves a stock Dummy or IPaddr2, whose start does not wait 
 # ruff: noqa: F811 - the tests' parameters are the imported fixtures
 
 import contextlib
+import json
 import re
 import shlex
 import time
@@ -19,7 +20,6 @@ from tests.cluster.harness import IP_RESOURCE
 from tests.cluster.harness.pacemaker import parse_log_time
 from tests.cluster.harness.procedures import (
     expect_no_restart,
-    leave,
     lose_power,
     move_with_resource_agent,
 )
@@ -32,6 +32,7 @@ from tests.cluster.test_upgrade import (
     expect_no_gap_and_no_alert,
     find_upgrade_command,
     install_agent,
+    leave_after_rollback,
     previous,  # noqa: F401
     read_versions,
     roll_back_agents,
@@ -39,6 +40,7 @@ from tests.cluster.test_upgrade import (
 )
 from tests.deploy.releases import PREVIOUS_VERSION
 from tools.lab.cluster.network import AWS_INTERFACE
+from tools.lab.deployment import CLUSTER_ID
 
 SLOW_MOVE_SECONDS = 4.0
 """Longer than the start of a stock resource agent, and shorter than the limit of the wait."""
@@ -148,8 +150,43 @@ def test_dummy_gets_the_wait_and_works_after_a_rollback(cluster, previous):
     lose_power(cluster)
     assert set(read_versions(cluster).values()) == {PREVIOUS_VERSION}
     with expect_no_restart(cluster):
-        leave(cluster)
+        leave_after_rollback(cluster)
     assert read_configuration(cluster) == original
+    move_with_resource_agent(cluster)
+
+
+def read_history(cluster):
+    return json.loads(cluster.run_cli("history", CLUSTER_ID, "--all", "--json").stdout)["entries"]
+
+
+@scenario("web", migrates_from="awseip", downtime_seconds=200, moves=7, restarts=7)
+def test_cluster_fails_over_at_each_stage_and_keeps_its_history(cluster, previous):
+    def upgrade_agents():
+        command = find_upgrade_command(cluster)
+        for node in cluster.nodes:
+            install_agent(cluster, node, command, __version__)
+
+    set_up_previous_release(cluster, previous)
+    moves = [(cluster.active, cluster.standby)]
+    lose_power(cluster)
+    for stage in (
+        lambda: deploy(cluster, ROOT),
+        upgrade_agents,
+        lambda: follow_advice_of_doctor(cluster, "ocf:eip-agent:Dummy"),
+        lambda: deploy(cluster, previous),
+        lambda: roll_back_agents(cluster, previous),
+    ):
+        with expect_no_effect(cluster):
+            stage()
+        moves.append((cluster.active, cluster.standby))
+        lose_power(cluster)
+
+    assert set(read_versions(cluster).values()) == {PREVIOUS_VERSION}
+    cluster.run_reconciler()
+    facts = [each["facts"] for each in reversed(read_history(cluster)) if each["kind"] == "grant"]
+    assert [(f["previous_node"], f["node"]) for f in facts if f.get("previous_node")] == moves
+    with expect_no_restart(cluster):
+        leave_after_rollback(cluster)
     move_with_resource_agent(cluster)
 
 
@@ -182,7 +219,7 @@ def test_ipaddr2_gets_the_wait_and_ignores_the_ip_on_a_standby_node(cluster, pre
     with expect_no_effect(cluster):
         deploy(cluster, previous)
         roll_back_agents(cluster, previous)
-    leave(cluster)
+    leave_after_rollback(cluster)
     assert read_agent(cluster) == "ocf:heartbeat:aws-vpc-move-ip"
 
 
