@@ -20,8 +20,6 @@ packages="$packages ansible-core"
 packages="$packages debootstrap"
 # The dashboard's browser tests
 packages="$packages chromium chromium-driver"
-# The IAM policy evaluator, which works with any installation of Node.js
-command -v npm >/dev/null || packages="$packages npm"
 missing=
 for package in $packages; do
     dpkg-query -W -f '${Status}' "$package" 2>/dev/null | grep -q 'ok installed' || missing="$missing $package"

@@ -66,7 +66,7 @@ def run_command(command: str) -> list[str]:
 def run_random_part(templates: list[str], seconds: float) -> list[str]:
     """Run batches with new seeds until one fails or the time is up, and return the failures."""
     deadline = time.monotonic() + seconds
-    pythons = [path for minor in range(9, 15) if (path := find_interpreter(f"3.{minor}"))]
+    pythons = [path for minor in range(9, 16) if (path := find_interpreter(f"3.{minor}"))]
     while True:
         values = {"SEED": secrets.randbelow(10**9), "AGENT_PYTHON": secrets.choice(pythons)}
         commands = [Template(template).substitute(values) for template in templates]

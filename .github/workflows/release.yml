@@ -18,7 +18,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v7
         with:
-          python-version: "3.13"
+          python-version-file: .python-version
       - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends rpm
       - name: Build the release, unless the tag differs from the version
         # The recipe's shell expands the variable, so that make never interprets the tag's name.

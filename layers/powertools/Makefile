@@ -1,5 +1,5 @@
 # `sam build` runs this target in a copy of this directory. SAM's own Python builder would require
-# Python 3.13 on the build machine.
+# Python 3.14 on the build machine.
 
 # Reading the file as text gives the same hash for any line endings.
 LOCK_HASH := $(shell python3 -c "import hashlib; \

@@ -27,7 +27,7 @@ PIP_OPTIONS = (
     "--only-binary=:all:",
     "--platform=manylinux2014_aarch64",
     "--implementation=cp",
-    "--python-version=3.13",
+    "--python-version=3.14",
     # pip compares Requires-Python with its own interpreter, even with --python-version.
     "--ignore-requires-python",
 )

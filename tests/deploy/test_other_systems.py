@@ -70,26 +70,27 @@ def test_debian_package_build_names_the_missing_program(project: Path) -> None:
     assert run(project, *BUILD, "--only=deb", status=1).startswith("dpkg-deb is missing")
 
 
-@pytest.mark.parametrize(("stamp", "minor"), [(".venv/.dev", 15), (".venv-sam/.ok", 10)])
+@pytest.mark.parametrize(("stamp", "minor"), [(".venv/.dev", 15), (".venv-sam/.ok", 13)])
 def test_unsupported_python_is_refused_and_the_suggested_retry_works(
     tmp_path: Path, stamp: str, minor: int
 ) -> None:
     project, programs = tmp_path / "project", tmp_path / "bin"
     (project / "tools/requirements").mkdir(parents=True)
-    shutil.copy(ROOT / "Makefile", project)
+    for name in ("Makefile", ".python-version"):
+        shutil.copy(ROOT / name, project)
     for name in ("dev", "sam"):
         (project / f"tools/requirements/{name}.txt").touch()
     programs.mkdir()
-    for name in ("echo", "make", "mkdir", "rmdir", "touch"):
+    for name in ("cat", "echo", "make", "mkdir", "rmdir", "touch"):
         (programs / name).symlink_to(str(shutil.which(name, path=os.defpath)))
-    (programs / "python3.13").symlink_to(Path(sys.executable).resolve())
+    (programs / "python3.14").symlink_to(Path(sys.executable).resolve())
     fake_python = programs / "python3"
     fake_python.write_text(
-        f'#!/bin/sh\nexec python3.13 -c "import sys; sys.version_info = (3, {minor}); $2"\n'
+        f'#!/bin/sh\nexec python3.14 -c "import sys; sys.version_info = (3, {minor}); $2"\n'
     )
     fake_python.chmod(0o755)
 
-    error = run(project, "make", stamp, status=2)
+    error = run(project, "make", stamp, "PYTHON=python3", status=2)
     environment = (project / stamp).parent
     assert not environment.exists()
 

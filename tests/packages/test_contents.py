@@ -139,7 +139,7 @@ def test_maintainer_is_taken_from_environment(
 def test_packages_are_identical_with_other_python_umask_and_folder(
     packages: Packages, tmp_path: Path
 ) -> None:
-    pythons = [found for version in ("3.9", "3.13") if (found := find_interpreter(version))]
+    pythons = [found for version in ("3.9", "3.15") if (found := find_interpreter(version))]
     for index, python in enumerate([*pythons, "/usr/bin/python3"]):
         previous_umask = os.umask(0o077)
         try:
@@ -222,7 +222,7 @@ def test_rpm_requires_newer_python_if_default_is_too_old(
     assert "python3 >= 3.9 or" in errors
 
 
-@pytest.mark.parametrize("version", ["3.10", "3.11", "3.12", "3.13", "3.14"])
+@pytest.mark.parametrize("version", ["3.10", "3.11", "3.12", "3.13", "3.14", "3.15"])
 def test_rpm_accepts_a_python_of_the_launcher_from_any_package(
     tmp_path: Path, packages: Packages, version: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

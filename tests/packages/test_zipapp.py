@@ -37,7 +37,7 @@ def write_zipapp(folder: Path, version: str) -> Path:
     return path
 
 
-@pytest.mark.parametrize("python_version", ["3.9", "3.13"])
+@pytest.mark.parametrize("python_version", ["3.9", "3.15"])
 def test_imports_and_tracebacks_use_original_code_after_zipapp_is_replaced(
     tmp_path: Path, python_version: str
 ) -> None:

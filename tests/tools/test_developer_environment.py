@@ -54,7 +54,8 @@ def test_make_completes_an_environment_without_pip(tmp_path: Path, was_interrupt
     project = tmp_path / "my project (copy)"
     (project / "tools/requirements").mkdir(parents=True)
     (project / "tools/requirements/lab.txt").touch()
-    shutil.copy(ROOT / "Makefile", project)
+    for name in ("Makefile", ".python-version"):
+        shutil.copy(ROOT / name, project)
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", project / ".venv"], check=True)
     (project / ".venv/mine").touch()
     if was_interrupted:

@@ -5,9 +5,6 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,7 +26,7 @@ class Timing:
     wait_seconds: float = 300.0
     settle_seconds: float = 30.0
 
-    def poll(self, condition: Callable[[], T | None], timeout_seconds: float = 0) -> T | None:
+    def poll[T](self, condition: Callable[[], T | None], timeout_seconds: float = 0) -> T | None:
         """Return the first true value that `condition` returns, or None after the timeout.
 
         The default timeout is `wait_seconds`.

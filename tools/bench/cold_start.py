@@ -6,23 +6,22 @@ import re
 import shutil
 import statistics
 import subprocess
+import sys
 import sysconfig
 import tempfile
 from importlib import metadata
 from pathlib import Path
 
 from tests import ROOT
-from tools.interpreters import find_interpreter
 from tools.lab.emulator.translate import translate
 
-_LAMBDA_PYTHON = "3.13"
 _REGION = "eu-central-1"
 _PROGRAMS = {
     "function_ms": "import handler",
     "baseline_ms": "import boto3; [boto3.client(name) for name in ('dynamodb', 'ec2')]",
 }
 _PRINT_CPU_MS = "import time; print(time.process_time() * 1000)"
-_RUNTIME_PACKAGES = ("boto3", "botocore", "dateutil", "jmespath", "s3transfer", "six.py", "urllib3")
+_RUNTIME_PACKAGES = ("boto3", "botocore", "dateutil", "jmespath", "s3transfer", "urllib3")
 """boto3 and its dependencies, which Lambda's runtime provides."""
 
 
@@ -31,21 +30,18 @@ def measure_cold_start(runs: int) -> dict[str, float]:
 
     Neither program waits for the network. CPU time depends less on other load than elapsed time.
     """
-    python = find_interpreter(_LAMBDA_PYTHON)
-    if python is None:
-        raise SystemExit(f"The cold start benchmark requires Python {_LAMBDA_PYTHON}.")
     durations_ms: dict[str, list[float]] = {name: [] for name in _PROGRAMS}
     with tempfile.TemporaryDirectory(prefix="eip-arbiter-bench-") as name:
         folder = Path(name)
         shutil.copy(ROOT / "functions/arbitration/handler.py", folder)
-        paths = f"{_install_layers(folder)}:{_install_runtime(folder, python)}"
+        paths = f"{_install_layers(folder)}:{_install_runtime(folder)}"
         environment = {**_build_environment(), "PYTHONPATH": paths}
         for _ in range(runs):
             # The programs alternate, so that a change in the machine's load affects both.
             for program, code in _PROGRAMS.items():
                 # -B caches no bytecode, as on Lambda's read-only file system. -S hides the packages
                 # that are installed on this machine.
-                command = [python, "-B", "-S", "-c", f"{code}; {_PRINT_CPU_MS}"]
+                command = [sys.executable, "-B", "-S", "-c", f"{code}; {_PRINT_CPU_MS}"]
                 output = subprocess.check_output(command, cwd=folder, env=environment)
                 durations_ms[program].append(float(output))
     return {name: round(statistics.median(values), 1) for name, values in durations_ms.items()}
@@ -66,7 +62,7 @@ def _install_layers(folder: Path) -> Path:
     return target
 
 
-def _install_runtime(folder: Path, python: str) -> Path:
+def _install_runtime(folder: Path) -> Path:
     """Copy and precompile boto3, and return its import path.
 
     Without bytecode for boto3, both programs would be slower, and their ratio would look better.
@@ -75,7 +71,7 @@ def _install_runtime(folder: Path, python: str) -> Path:
     runtime.mkdir()
     packages = [Path(sysconfig.get_path("purelib"), name) for name in _RUNTIME_PACKAGES]
     subprocess.run(["cp", "-R", *packages, runtime], check=True)
-    subprocess.run([python, "-I", "-m", "compileall", "-q", runtime], check=True)
+    subprocess.run([sys.executable, "-I", "-m", "compileall", "-q", runtime], check=True)
     return runtime
 
 

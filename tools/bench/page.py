@@ -47,7 +47,7 @@ of one core, averaged over four idle minutes on each node. The cluster has the a
 
 ## Cold start
 
-This benchmark measures the CPU time to load the arbitration function in a new Python 3.13 process,
+This benchmark measures the CPU time to load the arbitration function in a new Python process,
 from layers without bytecode, as `sam deploy` uploads them. The baseline imports boto3 and creates
 clients for DynamoDB and EC2. The goal is a ratio of at most 1.5.
 

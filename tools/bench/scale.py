@@ -47,7 +47,8 @@ class FakeAws:
         snapshot = snapshot.with_addresses(snapshot.addresses["eip"].with_decision(term=1))
         (self._address,) = snapshot.addresses.values()
         self._nodes = tuple(snapshot.nodes.values())
-        item = encode_state_for_nodes(snapshot) | {"challenge_since_ms": {}, "ec2_events": {}}
+        item = encode_state_for_nodes(snapshot)
+        item |= {"challenge_since_ms": {}, "ec2_events": {}}
         self._state = json.dumps({name: to_attribute(value) for name, value in item.items()})
 
     def _make_ids_unique(self, text: str, cluster: str) -> str:

@@ -30,8 +30,9 @@ from tools.lab.systemd_container import ContainerError, SystemdContainer, build_
 RELEASES = ("bookworm", "trixie", "sid")
 FOLDER = Path("/var/cache/eip-arbiter-distributions")  # Several hundred MB, reused between runs.
 PROJECT = "srv/project"
+PYTHON_FOLDER = "opt/python"  # The tests need the project's Python, which a release might lack.
 PYTEST_LOG = "srv/pytest.log"
-PACKAGES = "ca-certificates,make,python3,python3-venv,iputils-ping,procps,systemd"
+PACKAGES = "ca-certificates,make,python3,iputils-ping,procps,systemd"
 _PYTEST_TIMEOUT_SECONDS = 12 * 3600  # pytest has a timeout for each test.
 _NAMESPACES = ("unshare", "--net", "--mount", "--pid", "--fork", "--kill-child")
 _CHROOT_SCRIPT = """
@@ -87,6 +88,7 @@ class Release:
             (self.root / "usr/sbin/policy-rc.d").write_text("#!/bin/sh\nexit 101\n")
             (self.root / "usr/sbin/policy-rc.d").chmod(0o755)
             (self.root / "bootstrap-complete").touch()
+        self._install_python()
         needed = [*sandbox.list_debian_packages(), *FILE_BY_PACKAGE, "nftables", "python3-requests"]
         needed += ["crmsh", "libxml2-utils"]  # The tests of setup use both cluster shells.
         if self.name != "bookworm":  # Later releases have a package for each fence agent.
@@ -108,6 +110,14 @@ class Release:
             stdin=tracked_files.stdout,
         )
         _run(["tar", "-C", str(self.root / PROJECT), "-xf", str(self.root / "srv/project.tar")])
+
+    def _install_python(self) -> None:
+        version = (ROOT / ".python-version").read_text().strip()
+        folder = self.root / PYTHON_FOLDER
+        shutil.rmtree(folder, ignore_errors=True)
+        create = ["micromamba", "create", "--yes", "--override-channels", "--channel=conda-forge"]
+        location = [f"--prefix={folder}", f"--relocate-prefix=/{PYTHON_FOLDER}"]
+        _run([*create, *location, f"python={version}"], seconds=900)
 
     def run(
         self, command: Sequence[str], *, seconds: float = 60, network: bool = False
@@ -167,7 +177,8 @@ def check_release(
     ]
     yield "purge removes all files", "passed" if not remaining else f"FAILED: {remaining}"
     yield from check_with_systemd(release, old, new)
-    release.run(["make", "-C", f"/{PROJECT}", ".venv/.dev"], seconds=900, network=True)
+    make = ["make", "-C", f"/{PROJECT}", ".venv/.dev", f"PYTHON=/{PYTHON_FOLDER}/bin/python"]
+    release.run(make, seconds=900, network=True)
     # With CI=true, a missing package fails the tests instead of skipping them.
     pytest = "env CI=true .venv/bin/python -m pytest tests/pacemaker tests/cluster"
     script = f'cd /{PROJECT} && exec {pytest} "$@" > /{PYTEST_LOG} 2>&1'
@@ -254,8 +265,8 @@ def main() -> int:
         help="after --, the options for pytest (default: -m 'not nightly')",
     )
     arguments = parser.parse_args()
-    if os.geteuid() != 0 or shutil.which("debootstrap") is None:
-        sys.stderr.write("This command requires root and the Debian package debootstrap.\n")
+    if os.geteuid() != 0 or not all(map(shutil.which, ("debootstrap", "micromamba"))):
+        sys.stderr.write("This command requires root, debootstrap and micromamba.\n")
         return 2
     build = [sys.executable, str(ROOT / "node_agent/packaging/build.py"), "--only", "deb"]
     packages = []

@@ -39,7 +39,7 @@ def main() -> None:
         error.show()
         _print_json_error("usage", error.format_message())
         exit_code = error.exit_code
-    except (click.Abort, KeyboardInterrupt):
+    except click.Abort, KeyboardInterrupt:
         logger.debug("Command interrupted", exc_info=True)
         note = f". Request {context.request_id} is still pending. Use `cancel` to stop it."
         click.echo(f"\neip-arbiter: interrupted{note if context.request_id else ''}", err=True)

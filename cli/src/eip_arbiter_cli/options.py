@@ -13,7 +13,7 @@ import sys
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property, partial, reduce
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 from eip_contract.pasted import normalize_name
@@ -25,8 +25,6 @@ from eip_arbiter_cli.client import ControlPlane
 from eip_arbiter_cli.config_file import read_config
 from eip_arbiter_cli.debug_log import enable_logging
 from eip_arbiter_cli.errors import CommandError, ExitCode
-
-Command = TypeVar("Command", bound=Callable[..., Any])
 
 _AWS_VARIABLES = {
     "profile": ("AWS_PROFILE", "AWS_DEFAULT_PROFILE", "AWS_ACCESS_KEY_ID"),
@@ -163,7 +161,9 @@ def _remember_option(click_context: click.Context, parameter: click.Parameter, v
         enable_logging()
 
 
-def combine(*decorators: Callable[[Any], Any]) -> Callable[[Command], Command]:
+def combine[Command: Callable[..., Any]](
+    *decorators: Callable[[Any], Any],
+) -> Callable[[Command], Command]:
     """Return one decorator that has the effect of stacking the given decorators, top to bottom."""
     return lambda command: reduce(lambda inner, outer: outer(inner), decorators[::-1], command)
 

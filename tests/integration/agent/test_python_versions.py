@@ -14,14 +14,14 @@ from tests.support.prerequisites import require_python
 
 pytestmark = pytest.mark.slow
 
-OLDEST_VERSION = "3.9"
-NEWER_VERSIONS = [
+OLDEST_VERSION, NEWEST_VERSION = "3.9", "3.15"
+OTHER_VERSIONS = [
     pytest.param(version, marks=pytest.mark.nightly)
     for version in ("3.10", "3.11", "3.12", "3.13", "3.14")
 ]
 
 
-@pytest.fixture(params=[OLDEST_VERSION, *NEWER_VERSIONS])
+@pytest.fixture(params=[OLDEST_VERSION, *OTHER_VERSIONS, NEWEST_VERSION])
 def python(request: pytest.FixtureRequest) -> str:
     """Return the path of an interpreter for each version, from pyenv or PATH."""
     return require_python(request.param)

@@ -38,7 +38,7 @@ def flood(local: LocalArbiter, build_report: Callable[[int], NodeReport]) -> Non
     for number in range(FLOOD_SIZE):
         try:
             local.deliver(build_report(number), after_seconds=0.2)
-        except (ReportRejected, Ec2Error):
+        except ReportRejected, Ec2Error:
             continue
 
 

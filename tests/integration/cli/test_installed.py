@@ -1,4 +1,4 @@
-"""Tests for the CLI as pip installs it on the oldest supported Python. pip needs its index."""
+"""Tests for the CLI as pip installs it on the newest Python. pip needs its index."""
 
 from __future__ import annotations
 
@@ -46,12 +46,12 @@ def source(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-def python39_bin(source: Path, tmp_path: Path) -> Path:
-    """Install the CLI on Python 3.9 and return the `bin` directory of the virtualenv.
+def installed_bin(source: Path, tmp_path: Path) -> Path:
+    """Install the CLI on Python 3.15 and return the `bin` directory of the virtualenv.
 
     The build runs with no tools on the PATH, and the sources are deleted afterward.
     """
-    python = require_python("3.9")
+    python = require_python("3.15")
     check_output(python, "-m", "venv", "venv", cwd=tmp_path)
     pip = ("env", "PATH=/nowhere", tmp_path / "venv/bin/pip")
     check_output(*pip, "install", "--quiet", "--no-compile", "./cli", cwd=source)
@@ -59,15 +59,15 @@ def python39_bin(source: Path, tmp_path: Path) -> Path:
     return tmp_path / "venv/bin"
 
 
-def test_cli_on_python_39_includes_the_agent_and_prints_the_same_output(
-    python39_bin: Path, run: Run, cluster: Cluster, tmp_path: Path
+def test_cli_on_the_newest_python_includes_the_agent_and_prints_the_same_output(
+    installed_bin: Path, run: Run, cluster: Cluster, tmp_path: Path
 ) -> None:
-    digest = check_output(python39_bin / "python", "-I", "-c", PRINT_INSTALLER_HASH, cwd=tmp_path)
+    digest = check_output(installed_bin / "python", "-I", "-c", PRINT_INSTALLER_HASH, cwd=tmp_path)
     assert digest.strip() == hashlib.sha256(installer.build_installer({"bus": "b"})).hexdigest()
     cluster.settle_on_n1()
     web = cluster.id
     # `status` is not used, because on a busy machine the nodes' reports are overdue by now.
-    history = check_output(python39_bin / "eip-arbiter", "history", web, cwd=tmp_path)
+    history = check_output(installed_bin / "eip-arbiter", "history", web, cwd=tmp_path)
     assert re.search(r"\d\d:\d\d:\d\d", history), "the CLI must parse the arbiter's timestamps"
     assert history.split() == run("history", web).out.split()
 

@@ -36,7 +36,7 @@ class TestFunctions:
     ) -> None:
         function = properties(resources, logical_id)
         assert function["Architectures"] == ["arm64"]
-        assert function["Runtime"] == "python3.13"
+        assert function["Runtime"] == "python3.14"
         layers = [resources[layer["Ref"]] for layer in function["Layers"]]
         assert len(layers) == 3
         for layer in layers:

@@ -1,7 +1,7 @@
 """Fuzz a running agent with malformed HTTP responses.
 
 The tests do a short run. For a long run, use `python -m tests.support.agent.hostile --inputs
-10000`. Add `--python python3.13` to select the agent's interpreter.
+10000`. Add `--python python3.9` to select the agent's interpreter.
 """
 
 from __future__ import annotations

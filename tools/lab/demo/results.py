@@ -42,7 +42,7 @@ def format_measurements(results: Sequence[Result]) -> str:
 def align_columns(rows: Sequence[Sequence[str]]) -> str:
     """Return the rows as lines with left-aligned columns."""
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return "\n".join("   ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
+    return "\n".join("   ".join(map(str.ljust, row, widths, strict=True)).rstrip() for row in rows)
 
 
 def format_verdict(results: Sequence[Result]) -> str:

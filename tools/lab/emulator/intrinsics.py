@@ -129,7 +129,8 @@ class Resolver:
         return self._functions[name](self.resolve(argument))
 
     def _substitute(self, argument: Any) -> str:
-        text, names = (argument, {}) if isinstance(argument, str) else argument
+        no_names: dict[str, Any] = {}
+        text, names = (argument, no_names) if isinstance(argument, str) else argument
 
         def replace(placeholder: re.Match[str]) -> str:
             literal, name = placeholder.groups()

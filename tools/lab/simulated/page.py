@@ -17,7 +17,7 @@ def fetch(address: str, port: int, seconds: float = 1.0) -> str | None:
     try:
         with urlopen(f"http://{address}:{port}/", timeout=seconds) as response:
             text: bytes = response.read()
-    except (URLError, HTTPException, OSError):
+    except URLError, HTTPException, OSError:
         return None
     return text.decode().strip()
 

@@ -197,7 +197,7 @@ class Postgres(Service):
 def _is_wal_sender(pid: int) -> bool:
     try:
         return b"walsender" in Path(f"/proc/{pid}/cmdline").read_bytes()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False
 
 

@@ -60,7 +60,7 @@ class _WebService(Service):
         """Return True if the web server runs on a node."""
         try:
             return self.cluster.node(node).path(f"/proc/{self._read_pid(node)}").exists()
-        except (ClusterError, OSError, ValueError):
+        except ClusterError, OSError, ValueError:
             return False
 
     def crash(self, node: str) -> None:

@@ -21,7 +21,7 @@ Conditions:
 
 Globals:
   Function:
-    Runtime: python3.13
+    Runtime: python3.14
     Architectures: [arm64]
     Timeout: 3
     MemorySize: 256
@@ -59,17 +59,17 @@ Resources:
 
   SharedLayer:
     Type: AWS::Serverless::LayerVersion
-    Metadata: {BuildMethod: python3.13}
+    Metadata: {BuildMethod: python3.14}
     Properties:
       ContentUri: layers/shared
-      CompatibleRuntimes: [python3.13]
+      CompatibleRuntimes: [python3.14]
 
   VendorLayer:
     Type: AWS::Serverless::LayerVersion
     Metadata: {BuildMethod: makefile}
     Properties:
       ContentUri: layers/vendor
-      CompatibleRuntimes: [python3.13]
+      CompatibleRuntimes: [python3.14]
 
   Listener:
     Type: AWS::Serverless::Function
