@@ -87,6 +87,8 @@ class Session(boto3.Session):
         self._load_credentials()
         client = super().client(*args, **options)
         client.meta.events.register("provide-client-params", self._refresh_credentials)
+        # If AWS rejects the credentials, botocore renews them for its next attempt.
+        client.meta.events.register("before-sign", self._refresh_credentials)
         client.meta.events.register("after-call", self._check_response)
         return client
 
