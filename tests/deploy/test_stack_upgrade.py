@@ -55,6 +55,7 @@ def test_stack_is_upgraded_and_rolled_back_without_replacing_a_resource(tmp_path
             assert bool(lasting.pop("ArbiterStatePolicy", None)) == (checkout == current)
             assert (lasting, aws.get_outputs(NAME)) == (resources, outputs)
             entries = call_api(aws, NAME, action="history", cluster="web")["entries"]
-            assert all(entry in entries for entry in history)
+            for old in history:  # A release may add keys to an entry.
+                assert any(old.items() <= entry.items() for entry in entries), old
             doctor = call_api(aws, NAME, action="doctor", cluster="web")
             assert f"The stack has version {version}" in str(doctor), doctor
