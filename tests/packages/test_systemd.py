@@ -260,7 +260,9 @@ def test_installer_starts_agent_and_restarts_it_only_after_a_change(
     install = ("sh", "/srv/input/plain.sh", "cluster_id=web", "bus=bus", "table=table")
     pids = []
     for command in (install, install, (*install, "resources=vip")):
-        machine.run(*command)
+        # The agent cannot reach AWS here, so the installer waits up to a minute for the arbiter.
+        result = machine.run(*command, seconds=180)
+        assert "the arbiter has not confirmed its reports" in result.stdout
         assert (
             get_unit_property(machine, "ActiveState"),
             get_unit_property(machine, "UnitFileState"),
