@@ -222,7 +222,14 @@ def build_simulated_cluster(
 
 
 def find_free_port() -> int:
-    """Return a loopback TCP port that is currently unused."""
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
+    """Return an unused loopback TCP port for a server that sets SO_REUSEADDR.
+
+    A closed connection leaves the port in TIME_WAIT, so for a minute the kernel gives it to no
+    other caller.
+    """
+    with (
+        socket.create_server(("127.0.0.1", 0)) as server,
+        socket.create_connection(server.getsockname()),
+    ):
+        server.accept()[0].close()
+        return int(server.getsockname()[1])

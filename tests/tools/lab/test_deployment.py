@@ -7,7 +7,7 @@ from unittest.mock import MagicMock, PropertyMock
 
 import pytest
 
-from tools.lab.deployment import Deployment, get_status
+from tools.lab.deployment import Deployment, find_free_port, get_status
 
 
 def test_node_responds_only_if_it_has_the_ip_and_runs_the_resource() -> None:
@@ -40,3 +40,7 @@ def test_status_request_is_retried_after_a_timeout() -> None:
 def test_status_request_fails_when_the_api_function_crashes() -> None:
     with pytest.raises(RuntimeError, match="KeyError"):
         get_status(build_emulator_whose_first_status_fails("KeyError"))
+
+
+def test_free_port_is_not_given_out_again_before_its_server_starts() -> None:
+    assert len({find_free_port() for _ in range(500)}) == 500
