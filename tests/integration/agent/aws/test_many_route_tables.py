@@ -36,3 +36,15 @@ def test_throttled_move_is_finished_by_the_next_attempt():
             with pytest.raises(AwsError, match="RequestLimitExceeded"):
                 ec2.move(server.address, NODE)
         assert ec2.locate(server.address) == {NEW}
+
+
+def test_tables_that_still_need_the_change_get_the_remaining_calls():
+    with serve_routes(100) as server:
+        server.targets.update(dict.fromkeys(list(server.targets)[:97], NEW))
+        tokens = threading.Semaphore(3)
+        server.may_change = lambda: tokens.acquire(blocking=False)
+        ec2 = server.create_agent_client()
+        assert ec2.locate(server.address) == {OLD, NEW}
+        with pytest.raises(AwsError, match="RequestLimitExceeded"):
+            ec2.move(server.address, NODE)
+        assert ec2.locate(server.address) == {NEW}
