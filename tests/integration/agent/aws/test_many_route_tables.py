@@ -1,6 +1,7 @@
 """The fallback's EC2 client with an overlay IP in many large route tables."""
 
 import threading
+import time
 
 import pytest
 from eip_agent.aws.http import AwsError
@@ -38,11 +39,18 @@ def test_throttled_move_is_finished_by_the_next_attempt():
         assert ec2.locate(server.address) == {NEW}
 
 
-def test_tables_that_still_need_the_change_get_the_remaining_calls():
+def test_calls_for_correct_tables_do_not_overtake_the_needed_calls(monkeypatch):
     with serve_routes(100) as server:
         server.targets.update(dict.fromkeys(list(server.targets)[:97], NEW))
-        tokens = threading.Semaphore(3)
+        tokens, respond = threading.Semaphore(3), server.respond
         server.may_change = lambda: tokens.acquire(blocking=False)
+
+        def delay_needed_calls(request):
+            if server.targets.get(request.get("RouteTableId")) == OLD:
+                time.sleep(0.1)
+            return respond(request)
+
+        monkeypatch.setattr(server, "respond", delay_needed_calls)
         ec2 = server.create_agent_client()
         assert ec2.locate(server.address) == {OLD, NEW}
         with pytest.raises(AwsError, match="RequestLimitExceeded"):
