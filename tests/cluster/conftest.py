@@ -27,6 +27,7 @@ from tools.lab.cluster.pytest_plugin import (
     pytest_runtest_protocol,
     pytest_runtest_setup,
     pytest_sessionstart,
+    pytest_timeout_set_timer,
 )
 
 __all__ = [
@@ -34,6 +35,7 @@ __all__ = [
     "pytest_runtest_protocol",
     "pytest_runtest_setup",
     "pytest_sessionstart",
+    "pytest_timeout_set_timer",
 ]
 
 NODE_PYTHON = "/usr/bin/python3"

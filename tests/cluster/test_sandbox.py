@@ -27,6 +27,17 @@ for name in cluster.nodes:
 print("ready", flush=True)
 time.sleep(600)
 """
+HANGING_TESTS = """
+import time, pytest
+pytestmark = pytest.mark.real_cluster
+
+@pytest.mark.timeout(1)
+def test_hangs():
+    time.sleep(600)
+
+def test_passes():
+    pass
+"""
 
 
 def test_missing_programs_are_reported_by_debian_package(
@@ -77,6 +88,17 @@ def test_sandbox_leaves_nothing_behind_after_a_signal(number: signal.Signals) ->
 def test_sandbox_returns_the_exit_code_of_the_command(code: int) -> None:
     result = subprocess.run([*SANDBOX_COMMAND, "sh", "-c", f"exit {code}"], cwd=ROOT, check=False)
     assert result.returncode == code
+
+
+@pytest.mark.real_cluster(outside=True)
+def test_timeout_in_a_sandbox_fails_only_that_test(tmp_path: Path) -> None:
+    (tmp_path / "conftest.py").write_text("from tools.lab.cluster.pytest_plugin import *")
+    (tmp_path / "test_hang.py").write_text(HANGING_TESTS)
+    command, environment = [sys.executable, "-m", "pytest"], {**os.environ, "PYTHONPATH": str(ROOT)}
+    result = subprocess.run(
+        command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False
+    )
+    assert "1 failed, 1 passed" in result.stdout, result.stdout
 
 
 def _read_host_state() -> tuple[list[str], str, list[str]]:

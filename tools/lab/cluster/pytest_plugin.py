@@ -16,6 +16,7 @@ import tempfile
 from typing import IO, TYPE_CHECKING, Any
 
 import pytest
+import pytest_timeout  # type: ignore[import-untyped]
 
 from tools.lab.cluster import sandbox
 
@@ -28,6 +29,7 @@ MARKER = "real_cluster"
 _REPORT_FD_VARIABLE = "EIP_ARBITER_LAB_REPORTS"
 _TAIL_CHARACTERS = 4000
 _LOG_LINES = 60
+_REPORT_SECONDS = 60
 _IMPORTANT_LOG_LINE = re.compile(r"\t(notice|warning|error|crit):")
 
 
@@ -99,6 +101,14 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
     # Tear down the fixtures of earlier tests that ran in this process, as the default hook does.
     item.session._setupstate.teardown_exact(nextitem)  # noqa: SLF001
     return True
+
+
+def pytest_timeout_set_timer(item: pytest.Item, settings: pytest_timeout.Settings) -> bool | None:
+    """Let the inner pytest time out first, because a timeout in the outer one ends the run."""
+    if sandbox.is_inside() or not _needs_sandbox(item):
+        return None
+    settings = settings._replace(timeout=settings.timeout + _REPORT_SECONDS)
+    return bool(pytest_timeout.pytest_timeout_set_timer(item, settings))
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
