@@ -87,6 +87,15 @@ def test_planned_work_causes_no_wait_but_is_not_called_protected(node, work):
     assert (list(comparison.list_missing()), comparison.list_unprotected()) == ([], ["eip"])
 
 
+def test_first_members_are_awaited_only_if_a_service_runs(node):
+    node.set_arbiter_state(membership=Membership())
+    assert "another node to confirm that n1 is a member" in compare(node).list_missing()
+    PLANNED_WORK["stopped service"](node)
+    publish(node).set_arbiter_state(membership=Membership())
+    comparison = compare(node)
+    assert (list(comparison.list_missing()), comparison.list_unprotected()) == ([], ["eip"])
+
+
 def test_ip_whose_mover_runs_on_another_node_needs_no_grant(node):
     node.set_service(moves_ip=True)
     publish(node).decide(holder=None)

@@ -76,12 +76,16 @@ class Comparison:
         # A member that never had an agent, such as a tiebreaker, is harmless if there is a standby.
         if len(self.nodes) <= 1 or not self.cluster.instance_ids <= reporting_ids:
             yield from (f"a report from {name}" for name in silent)
+        # Only a node with an IP can confirm the first members.
+        can_confirm = len(self.nodes) > 1 and (
+            self.state.membership.members or any(map(self._is_running, self.cluster.services))
+        )
         for name, (node, report) in sorted(self.nodes.items()):
             if not self._is_up_to_date(report):
                 yield f"{name} to report the current configuration"
             elif CheckCode.PENDING in _list_codes(report):
                 yield f"the checks of quorum and fencing on {name}"
-            elif len(self.nodes) > 1 and not self.state.is_confirmed_member(node.instance_id):
+            elif can_confirm and not self.state.is_confirmed_member(node.instance_id):
                 yield f"another node to confirm that {name} is a member"
             elif len(self.nodes) > 1 and report.fallback_error:
                 yield f"the check of the fallback on {name} ({report.fallback_error})"
