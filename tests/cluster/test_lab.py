@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socketserver
+import subprocess
 import threading
 import time
 from typing import TYPE_CHECKING
@@ -189,6 +190,14 @@ def test_each_aws_block_mode_causes_the_expected_connection_error(machines: Real
     assert try_to_connect() == "TimeoutError"
     machines.restore_aws("n1")
     machines.wait_until(lambda: try_to_connect() == "open", "AWS is reachable")
+
+
+def test_node_powers_off_after_a_command_has_timed_out(machines: RealCluster) -> None:
+    with pytest.raises(subprocess.TimeoutExpired):
+        machines.run("n2", ["sleep", "600"], seconds=0.5)
+    machines.power_off("n2")
+    assert not machines.node("n2").is_powered_on
+    machines.power_on("n2")
 
 
 def test_install_writes_only_to_the_disks_of_the_nodes(machines: RealCluster) -> None:

@@ -210,7 +210,10 @@ class Node:
             try:
                 output, errors = process.communicate(timeout=seconds)
             except subprocess.TimeoutExpired:
-                process.kill()
+                # Only `nsenter` can reap the command, and a zombie would block the power-off.
+                command = NodeProcess(process)
+                command.send_signal(signal.SIGKILL)
+                command.resume_wrapper()
                 raise
             finally:
                 self._commands.discard(process)

@@ -7,7 +7,7 @@ import signal
 import subprocess
 import time
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 
 class _Status(NamedTuple):
@@ -68,7 +68,7 @@ def _read_status(pid: int) -> _Status | None:
 class NodeProcess:
     """A long-running process on a node, and the `nsenter` wrapper that started it."""
 
-    def __init__(self, wrapper: subprocess.Popen[bytes]) -> None:
+    def __init__(self, wrapper: subprocess.Popen[Any]) -> None:
         self._wrapper = wrapper
         self._pid: int | None = None
 
