@@ -56,3 +56,18 @@ def test_calls_for_correct_tables_do_not_overtake_the_needed_calls(monkeypatch):
         with pytest.raises(AwsError, match="RequestLimitExceeded"):
             ec2.move(server.address, NODE)
         assert ec2.locate(server.address) == {NEW}
+
+
+@pytest.mark.slow
+def test_correct_tables_get_no_late_call_after_a_timeout(monkeypatch):
+    monkeypatch.setattr("eip_agent.aws.ec2._TIMEOUT_SECONDS", 2)
+    calls, is_over = [], threading.Event()
+    with serve_routes(2) as server:
+        server.targets[max(server.targets)] = NEW
+        server.may_change = lambda: calls.append(1) or is_over.wait()
+        ec2 = server.create_agent_client()
+        ec2.locate(server.address)
+        with pytest.raises(AwsError, match="timeout"):
+            ec2.move(server.address, NODE)
+        is_over.set()
+    assert len(calls) == 1
