@@ -128,8 +128,8 @@ the active node.|
 measurement continues for 20 s. With the IP last or a token timeout of 1 s, the measurement ends \
 after the failover.|
 |Six broken links|The link between the nodes breaks for 2, 3.5, 5, 6.5, 8 and 10 s, and the \
-service recovers in between. The figure is a run's total until the run ends. The result of \
-`awseip` varies between runs.|
+service recovers in between. The figure is a run's total. A run ends early after 60 s without \
+recovery. In a run on a busy machine, `awseip` lost 47 s.|
 |Partition and merge|The nodes lose contact, but both reach AWS and the client. Without fencing, \
 they merge 25 s after the standby node tries to take the IP. With fencing, the fenced node is \
 started again after 25 s. The measurement continues for 20 s after both nodes are online.|
