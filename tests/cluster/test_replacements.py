@@ -122,7 +122,7 @@ def test_stopped_service_is_migrated_only_with_the_same_private_ips(cluster):
     cluster.wait(
         lambda: not cluster.machines.run("n1", setup, check=False).returncode, "setup runs"
     )
-    doctor = cluster.machines.run("n1", ["eip-agent", "doctor"], check=False).stdout
+    doctor = cluster.machines.run("n1", ["eip-agent", "doctor", "--verbose"], check=False).stdout
     assert "EC2 would let this node move" in doctor
     set_role(cluster, "Started")
     cluster.wait_until_served()
