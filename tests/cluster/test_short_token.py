@@ -100,14 +100,24 @@ def test_stalled_standby_node(cluster):
         wait_until_merged(cluster)
 
 
-@pytest.mark.parametrize("seconds", [2, 4, 8])
-@scenario("short-token", active_node="n2", downtime_seconds=25, moves=1, restarts=2)
-def test_stalled_active_node(cluster, seconds):
+def stall_active_node(cluster, seconds):
     cluster.machines.freeze(cluster.active)
     cluster.observe(seconds)
     cluster.machines.thaw(cluster.active)
     cluster.observe(3)
     wait_until_merged(cluster)
+
+
+@pytest.mark.parametrize("seconds", [2, 8])
+@scenario("short-token", active_node="n2", downtime_seconds=25, moves=1, restarts=2)
+def test_stalled_active_node(cluster, seconds):
+    stall_active_node(cluster, seconds)
+
+
+@scenario("short-token", active_node="n2", downtime_seconds=25, moves=2, restarts=2)
+def test_stall_of_the_active_node_ends_during_the_move(cluster):
+    """Pacemaker can choose the copy to keep before the new active node has set its preference."""
+    stall_active_node(cluster, 4)
 
 
 @scenario("short-token", needs_idle_machine=True, downtime_seconds=5, **SPLITS)
