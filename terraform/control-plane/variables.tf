@@ -10,12 +10,12 @@ variable "name" {
 }
 
 variable "release" {
-  description = "The version to deploy, such as 0.10.0."
+  description = "The version to deploy, such as 0.11.0."
   type        = string
 
   validation {
     condition     = can(regex("^[0-9]+\\.[0-9]+\\.[0-9]+", var.release))
-    error_message = "The release must be a version number, such as 0.10.0."
+    error_message = "The release must be a version number, such as 0.11.0."
   }
 }
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import os
 import re
+import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -24,14 +25,13 @@ from tests.cluster.harness.scenario import Case, scenario
 from tests.cluster.harness.terminal import Terminal, find_install_command
 from tests.cluster.harness.variants import VARIANTS, find_missing_packages, start_cluster
 from tests.cluster.test_change_ip import replace_ip
-from tests.cluster.test_timeline import TOLERANCE_SECONDS, measure_gap_seconds, wait_for_grant
-from tests.deploy.releases import PREVIOUS_VERSION, export_previous_release
+from tests.deploy.releases import OLDEST_VERSION, PREVIOUS_VERSION, export_previous_release
 from tests.docs.pages import read_blocks, split_commands
 from tests.support.prerequisites import require
+from tests.support.stack_updates import prepare_rollback, update_stack
 from tools.lab.cluster.systemd_node import SystemdNode
 from tools.lab.deployment import CLUSTER_ID
-from tools.lab.emulator.stack import Stack
-from tools.lab.emulator.translate import translate
+from tools.lab.emulator.intrinsics import TemplateError
 
 ALERTS = ("Problem Opened", "Address Moved")
 """The types of the events that cause an email, unless they only end an earlier alert."""
@@ -49,8 +49,9 @@ def cluster(case: Case, previous: Path, outcomes: object) -> Iterator[Cluster]: 
     missing = find_missing_packages(VARIANTS[case.variant])
     require(f"{', '.join(missing)}. Run: tools/install-packages.sh", available=not missing)
     with start_cluster(case, source=previous) as running_cluster:
-        # That release's CLI neither pages through interfaces nor waits for a new bucket.
-        running_cluster.aws.is_account_large = running_cluster.aws.s3.new_buckets_lag = False
+        if read_version(previous) == OLDEST_VERSION:
+            # That release's CLI neither pages through interfaces nor waits for a new bucket.
+            running_cluster.aws.is_account_large = running_cluster.aws.s3.new_buckets_lag = False
         yield running_cluster
 
 
@@ -68,15 +69,22 @@ def find_documented_command(heading: str, start: str) -> str:
     return command
 
 
-def deploy(cluster: Cluster, source: Path) -> None:
+def deploy(cluster: Cluster, source: Path, **parameters: str) -> None:
     """Update the stack in place to the code of a checkout."""
     cluster.log(f"The stack is updated from {source}")
     aws = cluster.aws
-    parameters = {"EnableOverlayIps": aws.stack.parameters["EnableOverlayIps"]}
-    updated = Stack(translate(source / "template.yaml", parameters), aws.context, former=aws.stack)
-    updated.deploy()
-    aws.stack = updated
+    parameters["EnableOverlayIps"] = aws.stack.parameters["EnableOverlayIps"]
+    update_stack(aws, parameters, source)
     assert source / "layers/core/python" in aws.functions.get("Arbitration").spec.layers
+
+
+def roll_back_stack(cluster: Cluster, previous: Path) -> None:
+    """Follow the changelog, which keeps the new template."""
+    deploy(cluster, prepare_rollback(Path(tempfile.mkdtemp(dir=previous.parent)) / "clone"))
+
+
+def read_version(checkout: Path) -> str:
+    return re.findall(r"(?m)^version: (.*)", (checkout / "galaxy.yml").read_text())[0]
 
 
 def install_agent(cluster: Cluster, node: str, command: str, version: str) -> None:
@@ -88,10 +96,6 @@ def install_agent(cluster: Cluster, node: str, command: str, version: str) -> No
         cluster.wait(lambda: not cluster.machines.node(node).pids("eip-agent"), "the agent exits")
         cluster.start_agent(node)
     cluster.wait(lambda: read_versions(cluster).get(node, "").startswith(version), "it reports")
-
-
-def leave_after_rollback(cluster: Cluster) -> None:
-    leave(cluster, pause_seconds=30)  # The docs of the previous version require that pause.
 
 
 def read_versions(cluster: Cluster) -> dict[str, str]:
@@ -132,7 +136,7 @@ def set_up_previous_release(cluster: Cluster, previous: Path) -> None:
     first_join = f"eip-arbiter join {CLUSTER_ID} --address 203.0.113.1 --resource {IP_RESOURCE}"
     install_old = find_install_command(run_cli(cluster, previous, f"{first_join} {nodes}"))
     for node in cluster.nodes:
-        install_agent(cluster, node, install_old, PREVIOUS_VERSION)
+        install_agent(cluster, node, install_old, read_version(previous))
     cluster.run_setup(cluster.active)
     cluster.wait_until_ready()
 
@@ -149,7 +153,7 @@ def roll_back_agents(cluster: Cluster, previous: Path) -> None:
     cluster.machines.install("/usr/local/eip-agent.sh", previous / "eip-agent.sh")
     downgrade = find_documented_command("Roll back", "sudo sh")
     for node in cluster.nodes:
-        install_agent(cluster, node, f"cd /usr/local; {downgrade}", PREVIOUS_VERSION)
+        install_agent(cluster, node, f"cd /usr/local; {downgrade}", read_version(previous))
 
 
 @scenario("web", migrates_from="awseip", downtime_seconds=50, moves=4, restarts=4)
@@ -201,25 +205,27 @@ def test_cluster_of_previous_release_is_upgraded_and_rolled_back(
         assert __version__ in run_cli(cluster, ROOT, f"eip-arbiter doctor {CLUSTER_ID}")
 
     with expect_no_gap_and_no_alert(cluster, events):
-        deploy(cluster, previous)
+        roll_back_stack(cluster, previous)
     fail_over(cluster)
     with expect_no_gap_and_no_alert(cluster, events):
         roll_back_agents(cluster, previous)
 
 
-@scenario("web", migrates_from="awseip", downtime_seconds=45, moves=1, restarts=1)
-def test_previous_agents_give_a_record_with_less_detail(cluster: Cluster, previous: Path) -> None:
+@pytest.mark.parametrize("has_policies", ["true", "false"])
+@scenario("web", migrates_from="awseip", downtime_seconds=60, moves=2, restarts=2)
+def test_previous_agents_fail_over_after_an_update_and_a_refused_rollback(
+    cluster: Cluster, previous: Path, has_policies: str
+) -> None:
+    parameters = {"EnableResourcePolicies": has_policies}
+    update_stack(cluster.aws, parameters, previous, validates_policies=False)
     set_up_previous_release(cluster, previous)
-    deploy(cluster, ROOT)
-    cluster.power_off(cluster.active)
-    summary = wait_for_grant(cluster)["summary"]
-    pattern = r"Interrupted for about (\d+) s, plus any time until the service had started: n. "
-    match = re.match(pattern + "became unreachable", summary)
-    assert match, summary
-    # Those agents do not report the time that Corosync needs to detect the loss.
-    missing_seconds = measure_gap_seconds(cluster) - int(match[1])
-    cluster.log(f"RECORD lacks {missing_seconds:.1f} s: {summary}")
-    assert abs(missing_seconds) <= TOLERANCE_SECONDS
+    deploy(cluster, ROOT, **parameters)
+    fail_over(cluster)
+    with pytest.raises(TemplateError, match="the policy is invalid"):
+        deploy(cluster, previous, **parameters)
+    fail_over(cluster)
+    assert set(read_versions(cluster).values()) == {PREVIOUS_VERSION}
+    assert {move.principal for move in cluster.world.moves(IP_RESOURCE)[-2:]} == {"Arbitration"}
 
 
 @scenario("web", migrates_from="awseip", downtime_seconds=70, moves=2, restarts=2)
@@ -231,8 +237,8 @@ def test_replaced_ip_is_kept_after_a_rollback(cluster: Cluster, previous: Path) 
     deploy(cluster, ROOT)
     replace_ip(cluster, allocate_ip(cluster))
     with expect_no_gap_and_no_alert(cluster, events):
-        deploy(cluster, previous)
+        roll_back_stack(cluster, previous)
     fail_over(cluster)
     assert set(read_versions(cluster).values()) == {PREVIOUS_VERSION}
-    leave_after_rollback(cluster)
+    leave(cluster)
     move_with_resource_agent(cluster)

@@ -16,9 +16,9 @@ from tests import ROOT
 from tests.deploy.emulator import SAM
 from tests.support.prerequisites import require
 
-PREVIOUS_VERSION = "0.9.0"
-PREVIOUS_RELEASE = "4e13c8e2"
-"""The commit of that version."""
+PREVIOUS_VERSION, OLDEST_VERSION = "0.10.0", "0.9.0"
+COMMITS = {PREVIOUS_VERSION: "534d171c", OLDEST_VERSION: "4e13c8e2"}
+"""The commit of each release from which an upgrade is tested."""
 _AUTHOR = ("-c", "user.name=test", "-c", "user.email=test@eip-arbiter.invalid")
 
 
@@ -76,9 +76,9 @@ def clone_working_tree(folder: Path) -> Path:
     return folder
 
 
-def export_previous_release(folder: Path) -> Path:
-    """Write the source code of the previous release to a new folder, and return the folder."""
-    command = ["git", "-C", str(ROOT), "archive", PREVIOUS_RELEASE]
+def export_previous_release(folder: Path, version: str = PREVIOUS_VERSION) -> Path:
+    """Write the source code of an earlier release to a new folder, and return the folder."""
+    command = ["git", "-C", str(ROOT), "archive", COMMITS[version]]
     archive = subprocess.run(command, capture_output=True, check=False, timeout=60)
     require("the Git history (git fetch --unshallow)", available=archive.returncode == 0)
     folder.mkdir()

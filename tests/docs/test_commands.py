@@ -33,7 +33,7 @@ PAGES = [
 ALL_TEXT = "\n".join((DOCS / page).read_text() for page in PAGES)
 BLOCKS = [
     block
-    for page in PAGES
+    for page in [*PAGES, "../CHANGELOG.md"]
     for block in read_blocks(page)
     if block.mark in {REAL_ACCOUNT, ON_A_NODE}
 ]
@@ -46,6 +46,7 @@ AWS_CUSTOM_COMMANDS = {
     ("ec2", "authorize-security-group-ingress"): {
         "group-id", "protocol", "port", "source-group", "cidr",
     },
+    ("dynamodb", "wait"): {"table-name"},
     ("ec2", "wait"): {"instance-ids"},
     ("s3", "cp"): {"recursive"},
     ("s3", "presign"): {"expires-in"},

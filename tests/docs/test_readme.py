@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
-import shutil
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -13,37 +10,17 @@ from eip_contract.report import NodeState
 
 from tests import ROOT
 from tests.docs.pages import read_blocks
+from tests.support.aws_cli import run_as_operator
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import Invocations
 from tests.support.local_arbiter import LocalArbiter
-from tests.support.prerequisites import require
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.world import World
 
 pytestmark = pytest.mark.timeout(300)
 
-# The user's PATH may start with version 1 of the AWS CLI, which pip installs.
-SYSTEM_PATH = f"{os.defpath}:/usr/local/bin"
-
-
-def run_as_operator(aws: AwsEmulator, script: str, home: Path) -> str:
-    """Run a shell script whose `aws` commands call the emulator, and return its output."""
-    key, secret = aws.credentials("operator")
-    environment = {
-        "PATH": SYSTEM_PATH,
-        "HOME": str(home),
-        "AWS_DEFAULT_REGION": aws.region,
-        "AWS_ACCESS_KEY_ID": key,
-        "AWS_SECRET_ACCESS_KEY": secret,
-    }
-    # The AWS CLI in Debian 12 is too old to read AWS_ENDPOINT_URL.
-    wrapper = f'aws() {{ command aws --endpoint-url {aws.endpoint_url} "$@"; }}\n'
-    command = ["bash", "-ec", wrapper + script]
-    return subprocess.check_output(command, env=environment, text=True, timeout=200)
-
 
 def test_forced_failover_is_accepted_for_a_node_in_standby_mode(tmp_path: Path) -> None:
-    require("awscli", available=shutil.which("aws", path=SYSTEM_PATH) is not None)
     (block,) = (block for block in read_blocks("../README.md") if "aws lambda invoke" in block.text)
     with AwsEmulator(ROOT / "template.yaml", work_dir=tmp_path, minute_seconds=0) as aws:
         world = World(aws, tmp_path / "web", cluster_id="web", node_names=["n1", "n2"])

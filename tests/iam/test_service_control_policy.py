@@ -49,6 +49,7 @@ def list_trigger_changes(aws: AwsEmulator, role: str) -> list[Request]:
             ("lambda:AddPermission", "Arbitration"),
             ("lambda:AddPermission", "Api"),
             ("lambda:RemovePermission", "Arbitration"),
+            ("lambda:DeleteResourcePolicy", "Arbitration"),
             ("dynamodb:DeleteResourcePolicy", "Table"),
             ("dynamodb:PutResourcePolicy", "Table"),
         )

@@ -92,17 +92,14 @@ def terminate_without_event(cluster: Cluster, node: str) -> None:
     fault.clear()
 
 
-def check_standby_terminated_without_event(setup: Setup) -> None:
-    """Check that the reconciler finishes and moves nothing, whatever the dry run returns."""
-    cluster = setup.cluster
-    standby, local_reconciler = cluster.world.nodes["n2"], LocalReconciler(setup.local, cluster)
+def test_dry_run_does_not_notice_a_terminated_standby_node(cluster, local):
+    local.settle_on_n1(cluster)
+    standby, local_reconciler = cluster.world.nodes["n2"], LocalReconciler(local, cluster)
     terminate_without_event(cluster, "n2")
     address = ElasticIp(cluster.world.addresses["eip"].allocation_id, 0)
-    code = ElasticIpProvider(setup.local.ec2).dry_run(
-        address, standby.interface_id, standby.private_ip
-    )
-    assert code == ("InvalidNetworkInterfaceID.NotFound" if setup.assumption_holds else None)
-    setup.local.deliver(cluster.runs("n1"), after_seconds=60)
+    provider = ElasticIpProvider(local.ec2)
+    assert provider.dry_run(address, standby.interface_id, standby.private_ip) is None
+    local.deliver(cluster.runs("n1"), after_seconds=60)
     assert local_reconciler.run_once(1)["not_ready"] == 1
     assert local_reconciler.gauges[-1] == {"Down": 0, "AtRisk": 1, "Unchecked": 0}
     assert cluster.world.holder() == "n1"
@@ -115,23 +112,25 @@ def check_report_from_unknown_instance(setup: Setup) -> None:
     assert rejected.value.reason == "not_tagged"
 
 
-def check_active_node_terminated(setup: Setup) -> None:
-    cluster, instance = setup.cluster, setup.cluster.instance("n1")
+def test_terminated_active_node_loses_the_ip_and_is_replaced(cluster, local):
+    local.settle_on_n1(cluster)
+    instance = cluster.instance("n1")
     terminate_without_event(cluster, "n1")
-    assert cluster.world.holder() == ("n1" if setup.assumption_holds else None)
-    assert Ec2(setup.local.ec2).describe_node(instance) is None, "the instance is still a member"
-    setup.local.arbiter.on_instance_state(instance, "terminated", setup.local.now_ms)
-    setup.local.deliver(cluster.claims("n2"))
+    assert cluster.world.holder() is None
+    assert Ec2(local.ec2).describe_node(instance) is None, "the instance is still a member"
+    local.arbiter.on_instance_state(instance, "terminated", local.now_ms)
+    local.deliver(cluster.claims("n2"))
     assert cluster.world.holder() == cluster.holder == "n2"
 
 
-def check_stale_association_removed(setup: Setup) -> None:
-    cluster, old = setup.cluster, setup.cluster.moves()[-1].association_id
+def test_removal_of_a_stale_association_changes_nothing(cluster, local):
+    local.settle_on_n1(cluster)
+    old = cluster.moves()[-1].association_id
     cluster.world.associate("n2")
     since = cluster.aws.journal.now()
-    ElasticIpProvider(setup.local.ec2).disassociate(old)
+    ElasticIpProvider(local.ec2).disassociate(old)
     (call,) = cluster.calls(since, "local")
-    assert call.outcome == ("ok" if setup.assumption_holds else "InvalidAssociationID.NotFound")
+    assert call.outcome == "InvalidAssociationID.NotFound"
     assert cluster.world.holder() == "n2"
 
 
@@ -152,18 +151,17 @@ def check_overlay_ip_move(setup: Setup) -> None:
 
 
 def check_node_reporting(setup: Setup) -> None:
-    """Check that reports depend on the IAM condition key that names the instance.
-
-    Without the key, no node can report, the agent gets an error, and the address does not move.
-    """
+    """Check that only the function URL works if IAM does not resolve the instance's ARN."""
+    cluster = setup.cluster
     if setup.assumption_holds:
-        assert not get_function_url_error(setup.cluster)
-        assert_failover_works(setup.cluster)
+        assert_failover_works(cluster)
         return
     with pytest.raises(ClientError, match="AccessDenied"):
-        setup.cluster.put(setup.cluster.claims("n2"))
-    assert "refused" in get_function_url_error(setup.cluster)
-    assert setup.cluster.world.holder() == "n1"
+        cluster.put(cluster.claims("n2"))
+    assert cluster.world.holder() == "n1"
+    send_report(cluster, cluster.report("n1", for_ms=0, public_ips=()))
+    send_report(cluster, cluster.keeps_claiming("n2", lost=()))
+    assert cluster.world.holder() == "n2"
 
 
 def build_function_url_check(expected_error: str) -> Callable[[Setup], None]:
@@ -197,12 +195,9 @@ def check_dashboard_refresh(setup: Setup) -> None:
 
 
 SCENARIOS: dict[str, Callable[[Setup], None]] = {
-    "dry_runs_validate_target": check_standby_terminated_without_event,
     "unknown_instances_are_omitted": check_report_from_unknown_instance,
-    "terminated_instances_keep_addresses": check_active_node_terminated,
-    "disassociate_is_idempotent": check_stale_association_removed,
     "route_changes_are_delayed": check_overlay_ip_move,
-    "credentials_identify_instance": check_node_reporting,
+    "instance_variable_is_resolved": check_node_reporting,
     "url_authorizes_nodes": build_function_url_check("refused"),
     "url_identifies_instance": build_function_url_check("identity"),
     "widgets_receive_forms": check_dashboard_refresh,
@@ -225,7 +220,7 @@ def test_behavior_is_as_documented_whether_or_not_assumption_holds(
 
 
 @pytest.mark.parametrize(
-    "assumption", sorted({*Assumptions.__slots__} - {"credentials_identify_instance"})
+    "assumption", sorted({*Assumptions.__slots__} - {"instance_variable_is_resolved"})
 )
 def test_new_cluster_starts_and_fails_over_when_nonessential_assumption_is_wrong(
     cluster: Cluster, local: LocalArbiter, assumptions: Assumptions, assumption: str

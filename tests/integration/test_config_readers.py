@@ -16,7 +16,7 @@ from eip_arbiter_cli.config_file import read_config
 from eip_arbiter_cli.errors import CommandError
 
 from tests import ROOT
-from tests.deploy.releases import export_previous_release
+from tests.deploy.releases import COMMITS, export_previous_release
 from tests.support.config_files import CLEAN, MALFORMED, ORDINARY, install_agent
 
 CLI_FILE = "[eip-arbiter]\ncluster = web\nstack = a#b\nregion = eu-west-1\n"
@@ -181,8 +181,9 @@ def test_installer_refuses_a_value_that_would_become_a_comment(install):
 
 
 @pytest.mark.nightly
-def test_remove_node_works_with_the_previous_agent(tmp_path):
-    old = export_previous_release(tmp_path / "old")
+@pytest.mark.parametrize("version", COMMITS)
+def test_remove_node_works_with_the_previous_agent(tmp_path, version):
+    old = export_previous_release(tmp_path / "old", version)
     for name in ("clean", "CRLF", "tabs", "upper-case names", "colons"):
         assert remove_agent(ORDINARY[name](CLEAN), tmp_path, old) == "removed"
     other = CLEAN.replace("web", "db").encode()

@@ -130,3 +130,15 @@ def test_each_function_logs_its_own_request_id_and_the_location_of_the_caller(
     values = [granted[name] for name in fields]
     assert values == [cluster.id, "eip", cluster.public_ip, "n2", 2, "resource-stopped", "grant"]
     assert "n2" in granted["details"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("query_name", ["dashboard", "runbook"])
+def test_query_finds_an_uncaught_exception_although_it_has_no_level(cluster, query_name):
+    """Lambda was recorded to log one without the field `level`, and to report a success."""
+    cluster.settle_on_n1()
+    cluster.aws.faults.set("error", principal="Arbitration", code="AccessDenied", status=400)
+    invocation = cluster.send(cluster.runs("n1"))
+    (entry,) = (line.data for line in invocation.logs if "errorType" in (line.data or {}))
+    assert entry["errorType"] == "StoreError"
+    assert matches_query(queries()[query_name], {**entry, "level": None})

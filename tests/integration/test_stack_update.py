@@ -4,20 +4,20 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Any
 
 import pytest
 from eip_arbiter.config import EC2_READ_SECONDS
 from eip_contract.address import Phase
 
-from tests import ROOT
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import Invocations
 from tests.support.local_arbiter import LocalArbiter
+from tests.support.stack_updates import update_stack
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.intrinsics import TemplateError
 from tools.lab.emulator.stack import Stack
-from tools.lab.emulator.translate import translate
 
 Update = Callable[..., Stack]
 ROLE = "arn:aws:iam::123456789012:role/routes"
@@ -28,14 +28,7 @@ NEW_SETTING = {"RouteTablesRole": ROLE}
 @pytest.fixture
 def update(aws: AwsEmulator) -> Iterator[Update]:
     """Provide a function that updates the stack's parameters, and restore them after the test."""
-
-    def apply(parameters: dict[str, str] | None = None) -> Stack:
-        translation = translate(ROOT / "template.yaml", parameters)
-        updated = Stack(translation, aws.context, former=aws.stack)
-        updated.deploy()
-        aws.stack = updated
-        return updated
-
+    apply = partial(update_stack, aws)
     yield apply
     apply()
 

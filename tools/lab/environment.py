@@ -121,7 +121,8 @@ def real_cluster(
         layout: How the nodes reach AWS.
         node_class: The kind of machine.
         transport: Corosync's transport.
-        source: The checkout from which the stack is deployed.
+        source: The checkout from which the stack is deployed. The policies of another checkout than
+            this one are not validated, so that a test can upgrade from any release.
     """
     worlds: list[World] = []
 
@@ -149,7 +150,13 @@ def real_cluster(
     work_dir = sandbox.STATE / "aws"
     parameters = {"EnableOverlayIps": "true"} if overlays else {}
     template = source / "template.yaml"
-    with AwsEmulator(template, work_dir=work_dir, bind=AWS_ADDRESS, parameters=parameters) as aws:
+    with AwsEmulator(
+        template,
+        work_dir=work_dir,
+        bind=AWS_ADDRESS,
+        parameters=parameters,
+        validates_policies=source == ROOT,
+    ) as aws:
         nodes = list(cluster.nodes)
         worlds.append(
             World(

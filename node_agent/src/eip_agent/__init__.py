@@ -29,4 +29,4 @@ Terms, in addition to those of `eip_contract`:
 Names that end in `_at` are monotonic times in seconds.
 """
 
-__version__ = "0.10.0"
+__version__ = "0.11.0"

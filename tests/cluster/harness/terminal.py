@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 from tests.cluster.harness.client_network import ClientNetwork
-from tests.docs.test_readme import SYSTEM_PATH
+from tests.support.aws_cli import SYSTEM_PATH
 from tools.lab import CLI_PATHS
 from tools.lab.environment import Environment
 

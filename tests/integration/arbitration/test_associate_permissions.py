@@ -26,7 +26,7 @@ from tools.lab.emulator.cloud import AwsEmulator
 @pytest.fixture(autouse=True)
 def _reset_emulator_guesses(aws: AwsEmulator) -> Iterator[None]:
     yield
-    aws.latencies, aws.assumptions.dry_runs_are_slow = INSTANT, False
+    aws.latencies = INSTANT
     aws.assumptions.by_instance_checks_interface = aws.assumptions.by_interface_checks_instance = (
         False
     )
@@ -95,7 +95,7 @@ def test_address_of_another_stack_is_not_moved_by_instance_id_or_interface_id(
 @pytest.mark.slow
 def test_doctor_waits_as_long_for_a_dry_run_as_for_a_move(cluster: Cluster) -> None:
     cluster.settle_on_n1()
-    cluster.aws.latencies, cluster.aws.assumptions.dry_runs_are_slow = Latencies((2.5,)), True
+    cluster.aws.latencies = Latencies(dry_run_seconds=2.5)
     checks = cluster.call_api("doctor")["checks"]
     assert [check for check in checks if check["check"] == "ec2" and not check["ok"]] == []
 

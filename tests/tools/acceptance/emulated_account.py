@@ -31,7 +31,7 @@ from tools.lab.deployment import AGENT_PATH, build_simulated_cluster, find_free_
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.connectivity import LAYOUTS
 from tools.lab.emulator.metrics import Metric
-from tools.lab.emulator.wire import Reply, Request, WireError
+from tools.lab.emulator.wire import WireError
 from tools.lab.emulator.world import StackWorld
 
 CLIENT_IP = "198.51.100.77"
@@ -126,7 +126,6 @@ class EmulatedAccount:
 
     Attributes:
         run: A run in this account, which has not started yet.
-        enforces_bus_policy: False if the bus accepts any event, as the emulator's own bus does.
         is_user_data_working: False if cloud-init reports an error.
         assigns_public_ips: False if EC2 shows no auto-assigned addresses.
         will_join: False if `join` will fail. The simulated agents cannot restart, so they begin
@@ -138,10 +137,8 @@ class EmulatedAccount:
         self.aws, self.folder, self._exits = aws, folder, exits
         self.cloudformation = FakeCloudFormation(aws, folder)
         self.cloudformation.on_created = self._boot_nodes
-        self.enforces_bus_policy = self.is_user_data_working = self.assigns_public_ips = True
+        self.is_user_data_working = self.assigns_public_ips = True
         self.will_join = True
-        self._handle_events = aws.events.handle_request
-        exits.enter_context(patch.object(aws.events, "handle_request", self._apply_bus_policy))
         self.throttled_functions: set[str] = set()
         self._invoke = aws.functions.invoke
         exits.enter_context(patch.object(aws.functions, "invoke", self._invoke_unless_throttled))
@@ -241,15 +238,6 @@ class EmulatedAccount:
         if self.aws.functions.get(name).spec.name in self.throttled_functions:
             raise WireError("TooManyRequestsException", "Rate Exceeded.", 429)
         return self._invoke(name, payload, **options)
-
-    def _apply_bus_policy(self, request: Request) -> Reply | None:
-        """Fake the bus policy, which the tests of the template evaluate with an IAM simulator."""
-        if self.enforces_bus_policy and request.operation == "PutEvents":
-            source = json.loads(request.body)["Entries"][0]["Source"]
-            instance = self.aws.sessions.get(request.principal, "").partition("/")[2]
-            if request.principal == "operator" or not source.endswith(instance):
-                raise WireError("AccessDeniedException", "An explicit deny in a resource policy")
-        return self._handle_events(request)
 
     def _handle_cloudwatch(self, operation: str, request: Json) -> Json:
         """Fake a SEARCH expression with the metrics that the functions have really emitted."""

@@ -108,6 +108,10 @@ def change_table_policy(account: EmulatedAccount, *statements: object) -> Any:
     return patch.dict(policies, dict.fromkeys(policies, statements))
 
 
+def remove_bus_policy(account: EmulatedAccount) -> Any:
+    return patch.dict(account.aws.context.bus_policies, clear=True)
+
+
 DENY_WRITES = {"Effect": "Deny", "Action": "dynamodb:UpdateItem", "Resource": "*"}
 RESOURCE_POLICY_FAULTS: dict[str, Fault] = {
     "function_from_rule": block_rules,
@@ -122,8 +126,8 @@ FAULTS: dict[str, Fault] = {
     "boot": partial(turn_off, "is_user_data_working"),
     "own_report": partial(fail_calls, principal="n1", operation="PutEvents"),
     "dual_stack": partial(fail_calls, principal="n1", operation="PutEvents"),
-    "report_from_peer": partial(turn_off, "enforces_bus_policy"),
-    "report_from_administrator": partial(turn_off, "enforces_bus_policy"),
+    "report_from_peer": remove_bus_policy,
+    "report_from_administrator": remove_bus_policy,
     "switchover": hide_standby_node_from_client,
     "arbiter_events": lose_events,
     "join": partial(fail_calls, principal="operator", operation="PutRolePolicy"),

@@ -115,10 +115,24 @@ def test_association_displaces_address_on_same_private_ip(aws: AwsEmulator, worl
         "NetworkInterfaceId": world.nodes["n1"].interface_id,
         "PrivateIpAddress": world.nodes["n1"].private_ip,
     }
-    with pytest.raises(ClientError, match=r"Resource\.AlreadyAssociated"):
-        aws.client("ec2").associate_address(**params, AllowReassociation=False)
-    aws.client("ec2").associate_address(**params)
+    aws.client("ec2").associate_address(**params, AllowReassociation=False)
     assert (world.holder("eip"), world.holder("vip")) == (None, "n1")
+
+
+def test_only_a_repeated_association_keeps_its_id(aws, world):
+    ids = []
+    for node in ("n1", "n1", "n2", "n1"):
+        world.associate(node)
+        ids.append(describe_address(aws, world)["AssociationId"])
+    assert ids[0] == ids[1]
+    assert len(set(ids)) == 3
+
+
+def test_permitted_dry_run_succeeds_although_its_ids_do_not_exist(aws):
+    with pytest.raises(ClientError, match="DryRunOperation"):
+        aws.client("ec2").associate_address(
+            AllocationId="eipalloc-1", NetworkInterfaceId="eni-1", DryRun=True
+        )
 
 
 def test_association_with_private_ip_of_another_node_is_rejected(

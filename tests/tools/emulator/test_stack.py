@@ -18,6 +18,16 @@ if TYPE_CHECKING:
 
     from tools.lab.emulator.cloud import AwsEmulator
 
+FOREIGN_KEY = """
+Resources:
+  Foreign:
+    Type: AWS::SQS::QueuePolicy
+    Properties:
+      PolicyDocument:
+        Statement:
+          - {Effect: Deny, Principal: "*", Action: "*", Condition: {Bool: {"ec2:Key": "true"}}}
+"""
+
 
 def deploy(aws: AwsEmulator, path: Path) -> Stack:
     """Deploy a second stack to the same account, with a separate set of functions."""
@@ -77,6 +87,11 @@ def test_second_stack_does_not_affect_first(
         ("TABLE: !Ref Table", "TABLE: !Ref LivePager", "LivePager is referenced"),
         ("TABLE: !Ref Table", "TABLE: !GetAtt Table.Color", "Table.Color"),
         ("STAGE: !Ref Stage", "STAGE: !Ref Worker", "circular dependency"),
+        (
+            "\nResources:\n",
+            FOREIGN_KEY,
+            "Foreign: the policy is invalid",
+        ),
     ],
 )
 def test_invalid_resource_fails_deployment(  # noqa: PLR0917 - parametrized

@@ -28,17 +28,21 @@ class Latencies:
     """The time from the power loss until the instance's state is "stopped"."""
     pending_seconds: float = 2.0
     """The time from `StartInstances` until the machine boots."""
+    dry_run_seconds: float = 0.5
+    """The duration of a dry run of `AssociateAddress`."""
 
 
 PUBLISHED = Latencies()
 VARIABLE = Latencies(associate_seconds=(1, 10, 0, 5, 1, 2, 1, 0, 1, 0, 1, 2, 1, 0, 1, 0, 1))
 """All 17 published measurements. Their median is the default."""
-INSTANT = Latencies((0.0,), 0.0, power_off_seconds=0.0, stopped_seconds=0.0, pending_seconds=0.0)
+INSTANT = Latencies(
+    (0.0,), 0.0, power_off_seconds=0.0, stopped_seconds=0.0, pending_seconds=0.0, dry_run_seconds=0
+)
 
 
 @dataclasses.dataclass(slots=True)
 class Assumptions:
-    """Behavior on which the AWS documentation is silent or contradictory.
+    """Behavior that AWS does not clearly document, and that no public recording shows.
 
     The defaults are what we expect from AWS, and the tests run with both values of each field. The
     fields of `AwsEmulator.assumptions` can be changed at any time.
@@ -48,20 +52,12 @@ class Assumptions:
     """`AssociateAddress` by instance ID also requires permission for the interface."""
     by_interface_checks_instance: bool = False
     """`AssociateAddress` by interface ID also requires permission for the instance."""
-    dry_runs_are_slow: bool = False
-    """A dry run of `AssociateAddress` takes as long as the real call."""
-    dry_runs_validate_target: bool = False
-    """An EC2 dry run fails if its interface or instance does not exist."""
     unknown_instances_are_omitted: bool = False
     """`DescribeInstances` returns an empty list for an unknown ID instead of an error."""
-    terminated_instances_keep_addresses: bool = False
-    """A terminated instance is still described with its interface and its Elastic IP."""
-    disassociate_is_idempotent: bool = False
-    """`DisassociateAddress` succeeds for a removed association, as the API reference states."""
     route_changes_are_delayed: bool = False
     """A changed route takes effect `alternative_responses.ROUTE_SECONDS` after the call."""
-    credentials_identify_instance: bool = True
-    """IAM sets `ec2:SourceInstanceARN` for a node's calls. Without it, no node can report."""
+    instance_variable_is_resolved: bool = True
+    """The policies for `PutEvents` can use `${ec2:SourceInstanceARN}` as a value."""
     url_authorizes_nodes: bool = True
     """The two Lambda permissions in the node policy are sufficient to call the function URL."""
     url_identifies_instance: bool = True

@@ -32,7 +32,12 @@ from tools.lab.emulator.functions import Functions
 from tools.lab.emulator.journal import Journal, Move, Reroute
 from tools.lab.emulator.metrics import Metric, Metrics
 from tools.lab.emulator.power import PowerControl
-from tools.lab.emulator.resource_policies import authorize_invocation, authorize_table_access
+from tools.lab.emulator.resource_policies import (
+    authorize_events,
+    authorize_invocation,
+    authorize_table_access,
+    remove_bus_policy,
+)
 from tools.lab.emulator.role_policies import authorize, authorize_key_use
 from tools.lab.emulator.s3 import FakeS3
 from tools.lab.emulator.scheduler import Scheduler
@@ -73,6 +78,7 @@ class AwsEmulator:
         minute_seconds: The real duration of one minute in an EventBridge schedule. 0 disables both
             schedules and the automatic evaluation of alarms.
         latencies: How long AWS operations take. Use `INSTANT` if timing does not matter.
+        validates_policies: False to deploy a release whose resource policies AWS would reject.
     """
 
     region = REGION
@@ -91,7 +97,9 @@ class AwsEmulator:
         async_retry_seconds: Sequence[float] = (60.0, 120.0),
         minute_seconds: float = 60.0,
         latencies: Latencies = PUBLISHED,
+        validates_policies: bool = True,
     ) -> None:
+        self._validates_policies = validates_policies
         self.template = template
         self.work_dir = work_dir
         self._parameters = dict(parameters or {})
@@ -168,6 +176,7 @@ class AwsEmulator:
                 assumptions=self.assumptions,
             )
             self.stack = Stack(translation, self.context)
+            self.stack.validates_policies = self._validates_policies
             self.stack.deploy()
         except BaseException:
             self.__exit__()
@@ -348,11 +357,13 @@ class AwsEmulator:
     def _authorize(self, request: Request) -> None:
         """Raise `WireError` if the node policy or a resource policy does not allow a request."""
         if session := self.sessions.get(request.principal):
-            alternative_responses.authorize_node(self.assumptions, request)
+            alternative_responses.authorize_node(self.assumptions, request, self.stack)
         if request.service == "lambda":
             authorize_invocation(request, self.context, session)
         if request.service == "dynamodb":
             authorize_table_access(request, self.context, session)
+        if request.operation == "PutEvents":
+            authorize_events(request, self.context, session)
 
     def _dispatch(self, request: Request) -> Reply:
         self._authenticate(request)
@@ -374,7 +385,7 @@ class AwsEmulator:
             return fakes[request.service](request)
         if request.service == "cloudformation":
             return cloudformation.handle_request(self.stack, request)
-        if request.service == "events" and (reply := self.events.handle_request(request)):
+        if request.service == "events" and (reply := self._handle_events(request)):
             return reply
         if request.service == "ec2":
             return self._handle_ec2(request)
@@ -386,6 +397,11 @@ class AwsEmulator:
             f"{request.service}:{request.operation} is not supported by the emulator",
             501,
         )
+
+    def _handle_events(self, request: Request) -> Reply | None:
+        if request.operation == "RemovePermission":
+            return remove_bus_policy(request, self.context)
+        return self.events.handle_request(request)
 
     def _handle_sts(self, request: Request) -> Reply:
         """Handle AssumeRole, and GetCallerIdentity, from which Terraform learns the account."""
@@ -420,12 +436,14 @@ class AwsEmulator:
 
     def _next_latency_seconds(self, request: Request) -> float:
         """Return how long EC2 waits before it applies a request. Lab setup calls never wait."""
-        is_fast_dry_run = b"DryRun=true" in request.body and not self.assumptions.dry_runs_are_slow
-        is_immediate = is_fast_dry_run or request.is_delayed or request.principal == "lab"
+        if request.is_delayed or request.principal == "lab":
+            return 0.0
+        if b"DryRun=true" in request.body:
+            return self.latencies.dry_run_seconds if request.operation == "AssociateAddress" else 0
         other_moves = ("DisassociateAddress", "CreateRoute", "ReplaceRoute", "DeleteRoute")
-        if request.operation in other_moves and not is_immediate:
+        if request.operation in other_moves:
             return self.latencies.other_move_seconds
-        if request.operation != "AssociateAddress" or is_immediate:
+        if request.operation != "AssociateAddress":
             return 0.0
         samples = self.latencies.associate_seconds
         return samples[next(self._associations) % len(samples)]

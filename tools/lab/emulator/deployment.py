@@ -49,6 +49,8 @@ class StackContext:
     """Maps each role ARN to its inline policies."""
     table_policies: dict[str, list[Any]] = dataclasses.field(default_factory=dict)
     """Maps each table's name to the statements of its resource policy."""
+    bus_policies: dict[str, list[Any]] = dataclasses.field(default_factory=dict)
+    """Maps each event bus's name to the statements of its resource policy."""
     role_names: dict[str, str] = dataclasses.field(default_factory=dict)
     """Maps each instance profile's ARN and each instance's ID to the name of its role."""
 

@@ -40,12 +40,22 @@ def remove_permission(request: ResourceRequest) -> None:
     function.policy = [each for each in function.policy if each.get("Sid") != sid]
 
 
-def put_function_policy(request: ResourceRequest) -> RefAndAttributes:
+def create_function_policy(request: ResourceRequest) -> RefAndAttributes:
+    """Give a function its policy. CloudFormation refuses if the function has any statement."""
+    function = request.context.functions.get(request.properties["ResourceArn"])
+    if function.policy:
+        raise TemplateError(
+            f"{request.logical_id}: a policy with the identifier {function.spec.arn} already exists"
+        )
+    update_function_policy(request)
+    return function.spec.arn, {}
+
+
+def update_function_policy(request: ResourceRequest) -> None:
     """Replace a function's policy, including the statements of its permissions."""
     request.allow_only("ResourceArn", "PolicyDocument")
     function = request.context.functions.get(request.properties["ResourceArn"])
     function.policy = request.properties["PolicyDocument"]["Statement"]
-    return function.spec.arn, {}
 
 
 def delete_function_policy(request: ResourceRequest) -> None:
@@ -64,10 +74,25 @@ def set_table_policy(request: ResourceRequest) -> None:
 
 def update_table(request: ResourceRequest) -> None:
     """Change a table's policy, which is the only supported change."""
-    ignored = {"ResourcePolicy": None}
-    if {**request.former, **ignored} != request.properties | ignored:
-        raise TemplateError(f"{request.logical_id}: only a table's policy can be updated")
+    _allow_only_change_of(request, "ResourcePolicy")
     set_table_policy(request)
+
+
+def put_bus_policy(request: ResourceRequest) -> None:
+    """Replace a bus's policy. CloudFormation cannot remove one, so a deleted property keeps it."""
+    if policy := request.properties.get("Policy"):
+        request.context.bus_policies[request.name("Name")] = policy["Statement"]
+
+
+def update_bus(request: ResourceRequest) -> None:
+    """Change a bus's policy, which is the only supported change."""
+    _allow_only_change_of(request, "Policy")
+    put_bus_policy(request)
+
+
+def _allow_only_change_of(request: ResourceRequest, name: str) -> None:
+    if {**request.former, name: None} != {**request.properties, name: None}:
+        raise TemplateError(f"{request.logical_id}: only the property {name} can be updated")
 
 
 def attach_policy(request: ResourceRequest) -> None:

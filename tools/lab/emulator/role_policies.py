@@ -54,8 +54,7 @@ def authorize(request: Request, context: StackContext, session: str | None) -> N
     if session:
         name, _, instance_id = session.partition("/")
         statements = list_statements(context, f"arn:aws:iam::{context.account_id}:role/{name}")
-        if context.assumptions.credentials_identify_instance:
-            caller_keys[SOURCE_INSTANCE] = context.arn("ec2", f"instance/{instance_id}")
+        caller_keys[SOURCE_INSTANCE] = context.arn("ec2", f"instance/{instance_id}")
     else:
         role = context.function_roles.get(request.headers.get("x-amz-security-token", ""))
         if role is None or request.operation not in _ADDRESS_OPERATIONS:

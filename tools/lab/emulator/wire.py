@@ -27,6 +27,8 @@ _LAMBDA_ROUTES = (
     ("POST", re.compile(r"^/2014-11-13/functions/(?P<name>[^/]+)/invoke-async/?$"), "InvokeAsync"),
     ("GET", re.compile(r"^/2015-03-31/functions/(?P<name>[^/]+)/configuration/?$"),
      "GetFunctionConfiguration"),
+    ("DELETE", re.compile(r"^/2026-07-09/resource-policy/(?P<name>[^/]+)$"),
+     "DeleteResourcePolicy"),
 )  # fmt: skip
 _S3_ROUTES = {
     "PUT Bucket?": "CreateBucket",
@@ -64,7 +66,7 @@ class Request:
     body: bytes
     region: str
     resource: str = ""
-    """The function name for Lambda, or the route table ID for EC2."""
+    """The function name with any qualifier for Lambda, or the route table ID for EC2."""
     is_delayed: bool = False
     """True if a "slow" fault has delayed the request, so the normal latency does not apply."""
     access_key_id: str = ""
@@ -146,7 +148,8 @@ def _identify_operation(
         for verb, pattern, operation in _LAMBDA_ROUTES:
             match = pattern.match(path.partition("?")[0])
             if match and verb == method:
-                return "rest-json", operation, unquote(match["name"])
+                qualifier = parse_qs(path.partition("?")[2]).get("Qualifier", [])
+                return "rest-json", operation, ":".join([unquote(match["name"]), *qualifier])
         is_url = path.partition("?")[0] == "/"
         return "rest-json", "InvokeFunctionUrl" if is_url else f"{method} {path}", ""
     params = parse_qs(body.decode("utf-8", "replace"))

@@ -159,14 +159,14 @@ def call_with_reconnect(
 
 
 def call_dry_run(method: Callable[..., Any], **parameters: Any) -> str | None:
-    """Make a dry run, and return the error code that the real call would get.
+    """Make a dry run, and return the error code of a refusal, or None if the call is permitted.
 
-    Return None if the real call would succeed. EC2's error message is not returned, because it
-    differs from call to call even if the cause is the same.
+    A dry run tests only permissions, so the real call can still fail. EC2's error message is not
+    returned, because it differs from call to call even if the cause is the same.
 
     Raises:
-        Ec2Error: The dry run was throttled or got no definite response, so it does not predict the
-            outcome of the real call.
+        Ec2Error: The dry run was throttled or got no definite response, so it shows nothing about
+            the permissions.
     """
     try:
         call_with_reconnect(method, **parameters, DryRun=True)
