@@ -83,9 +83,9 @@ def test_failed_first_deployment_is_deleted_and_repeated(tmp_path):
         check(aws.run(delete_stack, project, "y\ny\n"))
         dynamodb = aws.client("dynamodb")
         (table,) = dynamodb.list_tables()["TableNames"]
-        check(aws.run(guided, project, "\n" * 17 + "y\n"))
-        assert call_api(aws, NAME, action="list")["outcome"] == "ok"
-
         install_current_model(aws.home, "dynamodb")
         check(aws.run(delete_table.replace("TABLE", table), project, path=SYSTEM_PATH))
-        assert dynamodb.list_tables()["TableNames"] == [aws.get_outputs(NAME)["TableName"]]
+        assert dynamodb.list_tables()["TableNames"] == []
+
+        check(aws.run(guided, project, "\n" * 17 + "y\n"))
+        assert call_api(aws, NAME, action="list")["outcome"] == "ok"

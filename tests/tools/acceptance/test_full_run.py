@@ -75,7 +75,6 @@ def test_false_assumptions_about_permissions_are_reported_as_failed(
     account: EmulatedAccount, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """IAM ignores the bus policy and the fallback's conditions, and Lambda hides the caller."""
-    account.enforces_bus_policy = False
     account.aws.assumptions.url_identifies_instance = False
 
     def allow_any_association(run: Run) -> str:
@@ -87,12 +86,18 @@ def test_false_assumptions_about_permissions_are_reported_as_failed(
                 policies.append({"PolicyDocument": {"Statement": [statement]}})
         return ""
 
+    def remove_bus_policy(_run):
+        account.aws.context.bus_policies.clear()
+        return ""
+
     failing = ["agents", "report_from_peer", "report_from_administrator"]
     failing += ["fallback_other_ip", "fallback_other_node"]
     checks = select_checks("doctor", "own_report", *failing)
     checks.insert(
         [check.id for check in checks].index("agents"), Check("widen", "", allow_any_association)
     )
+
+    checks.insert(1, Check("open_bus", "", remove_bus_policy))
 
     status = run_acceptance_test(account.run, checks)
 
