@@ -126,3 +126,6 @@ def test_oldest_stack_is_updated_after_the_manual_step(tmp_path, parameters):
         fail_over(cluster, cluster.send)
         assert_protected(cluster, expected=not parameters)
         assert cluster.granted_terms() == [1, 2, 3, 4]
+
+        delete_function_policy(aws, tmp_path)
+        check_access(aws, "after a needless repetition of the step")

@@ -34,7 +34,7 @@ def delete_function_policy(aws, home):
 def prepare_rollback(folder):
     """Return a clone in which the changelog's command has restored the previous release's code."""
     clone = clone_working_tree(folder)
-    restore, deploy = find_changelog_block("git restore").splitlines()
-    assert deploy == "sam build && sam deploy"
+    restore, *others = find_changelog_block("git restore").splitlines()
+    assert others == ["sam build && sam deploy", "git restore layers"]
     subprocess.run(["bash", "-ec", restore], cwd=clone, check=True, timeout=60)
     return clone
