@@ -104,6 +104,8 @@ class Cluster:
             "DetailType": DETAIL_TYPE,
             "Detail": json.dumps(report.to_detail()),
         }
+        # The clusters in one emulator have the same principals, such as n1.
+        self.aws.sessions[node.principal] = f"{self.world.role}/{node.instance_id}"
         events = self.aws.client("events", principal or node.principal)
         response = events.put_events(Entries=[{**default_entry, **entry}])
         assert response["FailedEntryCount"] == 0, response

@@ -99,7 +99,7 @@ def test_accepted_sample_is_stored(new_cluster: Callable[[], Cluster], path: Pat
 def test_report_sent_for_another_node_via_eventbridge_is_rejected(shared_cluster: Cluster) -> None:
     forged = replace(shared_cluster.claims("n1"), instance_id=shared_cluster.instance("n2"))
     event_id = shared_cluster.put(
-        forged, Source=f"eip-arbiter.node/{shared_cluster.world.nodes['n1'].arn}"
+        shared_cluster.claims("n1"), Detail=json.dumps(forged.to_detail())
     )
     details = assert_rejected(shared_cluster.invocations.of_event(event_id)[0], "identity")
     assert (
