@@ -61,3 +61,14 @@ def test_ip_returns_after_a_manual_move(cluster: Cluster) -> None:
     cluster.world.associate(cluster.standby, cluster.followed_resource)
     cluster.observe(3)
     cluster.wait_until_served()
+
+
+@scenario("auto-assigned-web", downtime_seconds=30, moves=2)
+def test_ip_returns_after_a_disassociation(cluster):
+    """The node loses its access to AWS with the IP, so it cannot report the loss."""
+    cluster.observe()
+    ec2 = cluster.aws.client("ec2")
+    (address,) = ec2.describe_addresses(PublicIps=[cluster.client.network.address])["Addresses"]
+    ec2.disassociate_address(AssociationId=address["AssociationId"])
+    cluster.observe(3)
+    cluster.wait_until_served()

@@ -143,9 +143,8 @@ def test_loser_of_fence_race_leaves_ip_on_a_node_whose_agent_is_dead(cluster: Cl
     cluster.run(f"crm_resource --resource fence -p pcmk_delay_base -v '{delays}'")
     cluster.wait_until_idle()
     kill_active_agent(cluster)
-    with cluster.allow_false_down():
-        cluster.partition(cluster.standby)
-        cluster.wait(lambda: cluster.fencing.fenced, "a node is fenced")
+    cluster.partition(cluster.standby)
+    cluster.wait(lambda: cluster.fencing.fenced, "a node is fenced")
     cluster.observe()
     assert cluster.fencing.fenced == [cluster.standby]
     restart_active_agent(cluster)

@@ -300,6 +300,26 @@ def test_node_without_quorum_leaves_ip_of_clone_alone(cluster: Cluster) -> None:
     cluster.rejoin()
 
 
+@scenario("clone", restarts=3, down_alerts=0)
+def test_node_whose_cib_still_shows_quorum_leaves_ip_of_clone_alone(cluster):
+    """This stretches the moment in which the CIB shows the new members with the old quorum."""
+    cluster.run("crm_attribute --name transition-delay --update 10s")  # As on a slow node.
+    cluster.wait_until_idle()
+    cluster.fail_aws_service("dynamodb")
+    cluster.observe()
+    node = cluster.standby
+    cluster.partition(node)
+    cluster.run("until cibadmin -Q | grep -q 'have-quorum=\"0\"'; do sleep 0.1; done", node)
+    cluster.run("cibadmin --modify --xml-text '<cib have-quorum=\"1\"/>'", node)
+    cluster.observe(8)
+    assert "partition with quorum" in cluster.run("crm_mon -1", node)
+    cluster.run("cibadmin --modify --xml-text '<cib have-quorum=\"0\"/>'", node)
+    cluster.wait(lambda: not cluster.service.is_active(node), "the minority stops")
+    cluster.restore_aws()
+    cluster.rejoin()
+    cluster.run("crm_attribute --name transition-delay --delete")
+
+
 @scenario("overlay", downtime_seconds=55, moves=2, restarts=2, down_alerts=0)
 def test_route_returns_if_node_dies_before_it_reports_its_move(cluster: Cluster) -> None:
     """The arbiter never learns that the route has left the node that it considers active."""

@@ -29,7 +29,9 @@ class Check(enum.Enum):
     AGENT_MOVES_ONLY_ON_REQUEST = "an agent moves the service only for a request to its node"
     RESPONSE_IS_TRUE = "a request that is refused is not stored, and one that is accepted is"
     STATUS_SHOWS_OUTAGE = "the status is not ok while clients have been down for a while"
-    NO_FALSE_DOWN = "no confirmed DOWN opens while a healthy node has been serving for a while"
+    STATUS_SHOWS_DEATH = "the status shows no dead node as online if a stored report shows it lost"
+    NO_FALSE_DOWN = "no confirmed DOWN opens while clients have been served for a while"
+    NO_NEEDLESS_DOWN = "no unconfirmed DOWN opens if current reports show the service with its IP"
     CALL_RATE = "the arbiter and the nodes stay within their limits for calls and notifications"
     NO_CRASH = "neither the agent nor the arbiter raises an unexpected exception"
 
@@ -41,6 +43,7 @@ class Check(enum.Enum):
     SHORT_OUTAGE_MOVES_NOTHING = "I10: a claimant that was refused waits for two minutes"
     PARTITION_MOVES_RARELY = "I10: a node takes an IP back from a serving node after two minutes"
     ARBITER_ADOPTS_MOVE = "I13: the arbiter leaves an IP on the serving node that has taken it"
+    REVERSAL_HAS_NEWER_REPORT = "I13: only a report from after a node's own move can undo that move"
 
     # The order after an IP, which is checked at all times if a start waits for its IP.
     START_FOLLOWS_IP = "a resource that is ordered after an IP starts only after the IP has arrived"

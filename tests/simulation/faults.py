@@ -7,6 +7,7 @@ fault. `World.repair` then restarts whatever is still down, as an operator would
 from __future__ import annotations
 
 import enum
+import math
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
@@ -33,6 +34,7 @@ class Fault:
         seconds: How long it lasts. If infinite, it ends only after the service has recovered.
         node: The affected node. 0 is the node that is active when the episode begins.
         amount: A number from 0 to 1 that selects a variant or a severity.
+        ends_after_move: If an IP moves during the fault, the fault ends this many seconds later.
     """
 
     kind: str
@@ -40,6 +42,7 @@ class Fault:
     seconds: float = 60.0
     node: int = 0
     amount: float = 0.5
+    ends_after_move: float = math.inf
 
 
 class Effect(enum.Enum):
@@ -59,7 +62,7 @@ class Scope(enum.Enum):
 
     NONE = "nothing"
     OUTAGE = "the arbiter receives no report from any node"
-    UNRELIABLE = "any report may be lost or late, so that a healthy node can appear silent"
+    SLOW_ARBITER = "any step may be late, which excuses a missed deadline but no wrong step"
     HIDDEN = "AWS may differ from the arbiter's state until the reconciler has run"
     SLOW_EC2 = "each EC2 call of the arbiter or a node may last until its timeout"
 
@@ -421,7 +424,7 @@ def moves_interrupt_aws(world: World, _node: Node, _amount: float) -> Iterator[N
     world.interrupting_faults -= 1
 
 
-@_kind(scope=Scope.UNRELIABLE)
+@_kind(scope=Scope.SLOW_ARBITER)
 def report_backlog(world: World, _node: Node, amount: float) -> Iterator[None]:
     """Delay the reports of all nodes by the same time of up to 40 s. The reconciler is on time."""
     delays = (40 * amount, 40 * amount)
@@ -451,12 +454,12 @@ _add_errors("lambda_outage", Scope.OUTAGE, {"function_error": 1})
 _add_errors("ec2_outage", Scope.NONE, {"ec2_error": 1})
 _add_errors("metadata_outage", Scope.NONE, {"metadata_error": 1})
 _add_errors("url_outage", Scope.NONE, {"url_error": 1})
-_add_errors("bus_outage", Scope.UNRELIABLE, {"publish_error": 1})
+_add_errors("bus_outage", Scope.SLOW_ARBITER, {"publish_error": 1})
 _add_errors("dropped_reports", Scope.OUTAGE, {"url_error": 1, "event_loss": 1})
-_add_errors("throttled_reports", Scope.UNRELIABLE, {"url_error": 1, "publish_error": 0.99})
+_add_errors("throttled_reports", Scope.SLOW_ARBITER, {"url_error": 1, "publish_error": 0.99})
 _add_errors(
     "unreliable_reports",
-    Scope.UNRELIABLE,
+    Scope.SLOW_ARBITER,
     {
         "url_error": 1,
         "event_loss": 0.3,
@@ -467,7 +470,7 @@ _add_errors(
 )
 _add_errors(
     "unreliable_dynamodb",
-    Scope.UNRELIABLE,
+    Scope.SLOW_ARBITER,
     {
         "dynamodb_error": 0.2,
         "dynamodb_lost_reply": 0.2,
@@ -476,7 +479,7 @@ _add_errors(
     },
 )
 _add_errors(
-    "unreliable_lambda", Scope.UNRELIABLE, {"invocation_crash": 0.2, "invocation_stall": 0.1}
+    "unreliable_lambda", Scope.SLOW_ARBITER, {"invocation_crash": 0.2, "invocation_stall": 0.1}
 )
 _add_errors(
     "unreliable_ec2",
@@ -504,11 +507,11 @@ def _add_delay(service: Service, scope: Scope, max_seconds: float) -> None:
 # DynamoDB and EC2 respond just within the arbiter's timeouts. A later response is a lost response.
 _add_delay("dynamodb", Scope.NONE, 0.95)
 _add_delay("ec2", Scope.SLOW_EC2, 4.0)
-_add_delay("lambda", Scope.UNRELIABLE, 4.0)
-_add_errors("lost_dynamodb_write_responses", Scope.UNRELIABLE, {"dynamodb_write_timeout": 1})
+_add_delay("lambda", Scope.SLOW_ARBITER, 4.0)
+_add_errors("lost_dynamodb_write_responses", Scope.SLOW_ARBITER, {"dynamodb_write_timeout": 1})
 _add_errors(
     "lost_dynamodb_responses",
-    Scope.UNRELIABLE,
+    Scope.SLOW_ARBITER,
     {"dynamodb_write_timeout": 1, "dynamodb_read_timeout": 1},
 )
 _add_errors("lost_ec2_write_responses", Scope.SLOW_EC2, {"ec2_lost_reply": 1})

@@ -42,6 +42,7 @@ class Plan:
         has_fallback: Whether the nodes may move an IP themselves while the arbiter is down.
         max_clock_error_seconds: How far the clock of a Lambda invocation can be off.
         extra_metadata_lag_seconds: How much longer than usual instance metadata lags behind EC2.
+        reconciler_after_move: The reconciler also runs this many seconds after EC2 shows a move.
     """
 
     seed: int = 1
@@ -55,10 +56,60 @@ class Plan:
     has_fallback: bool = False
     max_clock_error_seconds: float = 0.0
     extra_metadata_lag_seconds: float = 0.0
+    reconciler_after_move: float = math.inf
 
 
 def make_plan(seed: int) -> Plan:
-    """Return the plan of a seed. A quarter of the plans keep the stock Dummy of version 0.9.0."""
+    """Return the plan of a seed.
+
+    Reports from before a move can do harm only just after it, and random times rarely hit that
+    moment. Most plans therefore place the reconciler's runs or the ends of faults there, and a
+    fifth of the plans consists of a move of which the arbiter hears late.
+    """
+    plan, rng = make_unaimed_plan(seed), random.Random(f"{seed} aim")
+    plan = replace(plan, reconciler_after_move=_draw_seconds(rng, 0.7))
+    if rng.random() < 0.2:
+        plan = _aim_at_unreported_move(plan, rng)
+
+    def aim(episode: Episode) -> Episode:
+        # The deadlines of these episodes need faults that outlast the takeover and its waits.
+        if len(episode) < 2 or episode[0].kind in TAKEOVER_LIMITS:
+            delay_seconds = sum(wait.api_delay_seconds for wait in plan.waits.values())
+            return tuple(replace(each, seconds=each.seconds + delay_seconds) for each in episode)
+        return tuple(replace(fault, ends_after_move=_draw_seconds(rng, 0.25)) for fault in episode)
+
+    return replace(
+        plan,
+        options=replace(plan.options, quorum_lag_seconds=rng.choice((0.0, 0.3, 1.0, 3.0))),
+        episodes=tuple(map(aim, plan.episodes)),
+    )
+
+
+def _draw_seconds(rng: random.Random, probability: float) -> float:
+    """Return a short time with the given probability, and otherwise infinity."""
+    return 10 * rng.random() ** 2 if rng.random() < probability else math.inf
+
+
+def _aim_at_unreported_move(plan: Plan, rng: random.Random) -> Plan:
+    """Replace a plan's episodes with one in which the reconciler is first to see a move.
+
+    Most of these plans have overlay IPs, so that the reconciler can see a part of the move.
+    """
+    if rng.random() < 0.7:
+        plan = replace(
+            plan,
+            ips=dict.fromkeys(plan.ips, "overlay"),
+            route_tables=rng.randint(2, 3),
+            waits={name: replace(wait, api_delay_seconds=0) for name, wait in plan.waits.items()},
+        )
+    episode = _extend_for_token(_make_death_without_reports(rng, plan.size), plan.options)
+    return replace(
+        plan, episodes=(episode,), has_fallback=True, reconciler_after_move=0.2 * rng.random()
+    )
+
+
+def make_unaimed_plan(seed: int) -> Plan:
+    """Return a plan with random times. A quarter of the plans keep the stock Dummy of 0.9.0."""
     plan, rng = make_plan_without_waits(seed), random.Random(f"{seed} waits")
     if rng.random() < 0.25:
         return plan

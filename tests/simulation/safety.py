@@ -45,10 +45,11 @@ STATUS_INTERVAL_SECONDS = 5.0
 
 
 class StoredReport(NamedTuple):
-    """A node's newest report in the table, with the true times at which it was sent and stored."""
+    """A node's newest report in the table, with the times of its sending, arrival and write."""
 
     report: NodeReport
     sent_at: float
+    received_at: float
     stored_at: float
 
     def is_claim(self, resource: str) -> bool:
@@ -87,6 +88,9 @@ class SafetyObserver:
         self.open_outages: set[str] = set()
         self.down_opened_at = NEVER
         self.down_seconds = self._served_seconds = 0.0
+        self._unstored: defaultdict[str, list[tuple[tuple[int, int], float]]] = defaultdict(list)
+        self._unheard_at: defaultdict[Node, float] = defaultdict(lambda: NEVER)
+        self._alive_at: defaultdict[Node, float] = defaultdict(lambda: NEVER)
         self._stored: defaultdict[str, list[StoredReport]] = defaultdict(list)
         self._owners: dict[str, str] = {}
         self._granted: set[tuple[AddressId, int, str]] = set()
@@ -115,7 +119,7 @@ class SafetyObserver:
         self._scope_at.update(dict.fromkeys(+world.scopes, now))
         for node in world.nodes:
             self._record_node(node)
-            if not node.is_healthy or is_repeated or world.scopes[Scope.UNRELIABLE]:
+            if not node.is_healthy or is_repeated or self._unheard_at[node] == now:
                 self._healthy_seconds[node] = 0.0
             elif not is_in_outage:
                 self._healthy_seconds[node] += seconds
@@ -138,6 +142,7 @@ class SafetyObserver:
         if now % STATUS_INTERVAL_SECONDS < seconds:
             self._check_status()
             self._check_untagged_members()
+        self._check_dead_nodes()
 
     def _record_node(self, node: Node) -> None:
         partition = node.host.partition
@@ -149,6 +154,16 @@ class SafetyObserver:
             self._retagged_at[node] = self._loop.now
         if node.host.is_active:
             self._active_at[node] = self._loop.now
+        if node.is_powered and not node.host.is_fenced:
+            self._alive_at[node] = self._loop.now
+        if self._is_unheard(node) and not self._is_in_outage:
+            self._unheard_at[node] = self._loop.now
+
+    def _is_unheard(self, node: Node) -> bool:
+        """Return True if a fault of AWS has kept a node's report from the table for too long."""
+        unstored = self._unstored[node.instance_id]
+        is_overdue = unstored and self._loop.now - unstored[0][1] > Limit.REPORT_DELIVERY.seconds
+        return bool(is_overdue) and self.was_recent(Scope.SLOW_ARBITER)
 
     def _is_healthy(self, node: Node) -> bool:
         """Return True if a node has long been serving, and sending reports that could arrive."""
@@ -164,7 +179,7 @@ class SafetyObserver:
         seconds = Limit.STATUS_IN_OUTAGE.seconds
         return not (
             self.was_recent(Scope.OUTAGE, seconds)
-            or self.was_recent(Scope.UNRELIABLE, seconds)
+            or self.was_recent(Scope.SLOW_ARBITER, seconds)
             or self.was_recent(Scope.HIDDEN, Limit.ROUTE_REPAIR.seconds)
         )
 
@@ -177,6 +192,25 @@ class SafetyObserver:
             is_ok = self._world.read_status()["state"] == "ok"
             self._require(Check.STATUS_SHOWS_OUTAGE, not is_ok, f"ok after {self.down_seconds} s")
 
+    def _check_dead_nodes(self) -> None:
+        """Check the status of each dead node that a newer report in the table shows as lost."""
+        world, now = self._world, self._loop.now
+        if now % 1 or all(self._alive_at[node] == now for node in world.nodes):
+            return
+        newest = {node: self._find_read_report(node.instance_id) for node in world.nodes}
+        for node, own in newest.items():
+            if own is None or self._alive_at[node] == now or not own.report.quorate:
+                continue
+            is_known = any(
+                now - peer.sent_at < Limit.CLAIM_MARGIN.seconds
+                and _find_loss(peer, own) > own.sent_at + TIMESTAMP_SECONDS + self._clock_error
+                for other, peer in newest.items()
+                if peer and other is not node and self._alive_at[other] == now
+            )
+            if is_known and (shown := world.region.read_nodes(own.report.cluster_id)):
+                is_online = not shown.get(node.instance_id, {}).get("silent", True)
+                self._require(Check.STATUS_SHOWS_DEATH, not is_online, f"{node.name} is online")
+
     def _check_untagged_members(self) -> None:
         """Count the check as evaluated once the reconciler has seen a missing tag."""
         now, untagged = self._loop.now, self._world.region.ec2.untagged
@@ -186,6 +220,10 @@ class SafetyObserver:
             self._world.verdicts.evaluated.add(Check.UNTAGGED_MEMBER_STAYS)
 
     # The nodes.
+
+    def on_report_built(self, node: Node, report: NodeReport) -> None:
+        self._unstored[node.instance_id].append(((report.incarnation, report.seq), self._loop.now))
+        self.fallback.on_report_built(node, report)
 
     def on_report_sent(self, node: Node, report: NodeReport) -> None:
         key = (report.instance_id, report.incarnation, report.seq)
@@ -222,15 +260,17 @@ class SafetyObserver:
         self.stored_requests.clear()
         self.open_outages.clear()
 
-    def on_report_stored(self, table: ObservedStore, report: NodeReport) -> None:
+    def on_report_stored(self, table: ObservedStore, report: NodeReport, at_ms: int) -> None:
         owner = self._world.region.ec2.instances[report.instance_id].cluster_id
         if owner != report.cluster_id:
             details = f"{report.instance_id} of {owner} has reported for {report.cluster_id}"
             self._require(Check.REPORT_IS_FOR_OWN_CLUSTER, False, details)
         elif table is self._world.region.store:
             _, sent_at = self.sent[report.instance_id, report.incarnation, report.seq]
-            stored = StoredReport(report, sent_at, self._loop.now)
+            stored = StoredReport(report, sent_at, at_ms / 1000 - EPOCH_SECONDS, self._loop.now)
             self._stored[report.instance_id].append(stored)
+            unstored, number = self._unstored[report.instance_id], (report.incarnation, report.seq)
+            unstored[:] = [each for each in unstored if each[0] > number]
             if report.instance_id in self._world.clone_ids and report.pending_claims:
                 self._world.verdicts.evaluated.add(Check.GRANT_GOES_TO_MEMBER)
 
@@ -278,7 +318,8 @@ class SafetyObserver:
         if node := self._world.find_node(instance_id):
             is_retagged = self._loop.now - self._retagged_at[node] < RECONCILER_INTERVAL_SECONDS
             was_silent = self._loop.now - self._silent_at[node] < Limit.HEALTHY_NODE.seconds
-            was_unheard = self.was_recent(Scope.OUTAGE) or self.was_recent(Scope.UNRELIABLE)
+            was_late = self._loop.now - self._unheard_at[node] < Limit.HEALTHY_NODE.seconds
+            was_unheard = self.was_recent(Scope.OUTAGE) or was_late
             is_allowed = is_retagged and (was_silent or was_unheard)
             self._require(Check.UNTAGGED_MEMBER_STAYS, is_allowed, f"{node.name} was removed")
 
@@ -297,8 +338,8 @@ class SafetyObserver:
         # The interval is capped, so that an agent cannot loosen the check.
         interval = min(stored.report.next_report_within_ms / 1000, Limit.HEARTBEAT.seconds)
         lifetime = 2 * interval + Limit.CLAIM_MARGIN.seconds + self._clock_error
-        delay = stored.stored_at - stored.sent_at - TIMESTAMP_SECONDS - self._clock_error
-        is_punctual = delay <= Limit.LATE_REPORT.seconds or self.was_recent(Scope.UNRELIABLE)
+        delay = stored.received_at - stored.sent_at - TIMESTAMP_SECONDS - self._clock_error
+        is_punctual = delay <= Limit.LATE_REPORT.seconds
         # The commit can be slow, so the age counts when the invocation read the state.
         return self._read_at - stored.stored_at <= lifetime and is_punctual
 
@@ -340,10 +381,8 @@ class SafetyObserver:
         takeover = f"{new.decision.rule} took {new.resource} from {holder.name}"
         was_stopped = self._loop.now - self._stopped_at[holder] < STOP_EVENT_SECONDS
         if stored.is_claim(old.resource) and not was_stopped:
-            silence = self._loop.now - stored.stored_at + self._clock_error
-            # A report's time is taken before the write, which can be slow.
-            is_reliable = not self.was_recent(Scope.UNRELIABLE)
-            if is_reliable and stored.stored_at - stored.sent_at <= Limit.LATE_REPORT.seconds:
+            silence = self._loop.now - stored.received_at + self._clock_error
+            if stored.received_at - stored.sent_at <= Limit.LATE_REPORT.seconds:
                 has_timed_out = silence >= Limit.RESPONSE.seconds
                 details = f"{takeover}, which claimed it {silence:.1f} s ago"
                 self._require(Check.REPORTING_HOLDER_KEEPS_IP, has_timed_out, details)
@@ -402,9 +441,8 @@ class SafetyObserver:
         return is_there or was_there
 
     def on_move_confirmed(self, address: Address) -> None:
-        if not self.was_recent(Scope.UNRELIABLE):
-            details = f"{address.resource} has not reached {address.decision.holder}"
-            self._require(Check.CONFIRMED_MOVE_HAPPENED, self.has_had_ip(address), details)
+        details = f"{address.resource} has not reached {address.decision.holder}"
+        self._require(Check.CONFIRMED_MOVE_HAPPENED, self.has_had_ip(address), details)
 
     # EC2.
 
@@ -422,6 +460,25 @@ class SafetyObserver:
         limit = Limit.MOVE_DEADLINE.seconds - Limit.EC2_CALL.seconds + self._clock_error
         details = f"EC2 was called {age:.1f} s after the state was read"
         self._require(Check.CALL_MEETS_DEADLINE, age <= limit, details)
+        if address := invocation.address(address_id):
+            self._check_reversal(address)
+
+    def _check_reversal(self, address: Address) -> None:
+        """Check a call that returns an IP to the node from which another node has taken it."""
+        world, resource, move = self._world, address.resource, self.fallback.moves.get(address.id)
+        target = world.find_node(address.decision.holder)
+        if move is None or target is None or move.source is not target or move.at > self._read_at:
+            return
+        newer = {
+            node: stored
+            for node in world.nodes
+            if (stored := self._find_read_report(node.instance_id)) and stored.sent_at > move.at
+        }
+        has_released = move.node in newer and not newer[move.node].is_claim(resource)
+        is_running = any(each.shows_on(resource, target.name) for each in newer.values())
+        details = f"{resource} returns to {target.name}, which lost it at {move.at:.1f} s"
+        has_outlived_move = is_running and self._alive_at[target] > move.at
+        self._require(Check.REVERSAL_HAS_NEWER_REPORT, has_released or has_outlived_move, details)
 
     def on_association_changed(self, change: AssociationChange) -> None:
         world, now = self._world, self._loop.now
@@ -475,15 +532,38 @@ class SafetyObserver:
             # After a failed write, an alert is delivered again, possibly after the outage.
             age = self._loop.now + EPOCH_SECONDS - detail["at_ms"] / 1000
             is_new = age < Limit.HEARTBEAT.seconds
-            if is_new and not detail.get("is_unconfirmed"):
-                self._check_confirmed_down(detail["message"])
+            if is_new and detail.get("is_unconfirmed"):
+                self._require(
+                    Check.NO_NEEDLESS_DOWN, not self._is_shown_serving(), detail["details"]
+                )
+            elif is_new:
+                is_served = self._served_seconds > Limit.ALERT_DELAY.seconds
+                self._require(Check.NO_FALSE_DOWN, not is_served, detail["details"])
 
-    def _check_confirmed_down(self, message: str) -> None:
-        node, faults = self._world.find_serving_node(), self._world.faults
-        is_served = self._served_seconds > Limit.ALERT_DELAY.seconds
-        if self._is_arbiter_informed():
-            is_false = node and is_served and self._is_healthy(node)
-            self._require(Check.NO_FALSE_DOWN, not is_false, message)
-        elif sorted(fault.kind for fault in faults) == ["dropped_reports", "power_loss"]:
-            # The reconciler still sees the fallback's move, which must not count as an outage.
-            self._require(Check.NO_FALSE_DOWN, not is_served, message)
+    def _is_shown_serving(self) -> bool:
+        """Return True if a node serves, and the state that the arbiter has read shows that."""
+        node, invocation = self._world.find_serving_node(), get_invocation()
+        stored = self._find_read_report(node.instance_id) if node else None
+        if not (node and stored and invocation and invocation.snapshot):
+            return False
+        age, report = self._loop.now - stored.sent_at, stored.report
+        is_current = age < min(self._served_seconds, report.next_report_within_ms / 1000 + 1)
+        return is_current and all(
+            (service := report.resources[name].service)
+            and service.get_instance(node.name, name).state == "running"
+            and (
+                address.ip in (report.public_ips or ())
+                or (address.is_overlay_ip and address.observed.targets == {node.interface_id})
+            )
+            for name, address in invocation.snapshot.addresses.items()
+        )
+
+
+def _find_loss(peer: StoredReport, own: StoredReport) -> float:
+    """Return when a peer had lost a node at the latest, according to the peer's report."""
+    name = own.report.node_name
+    if name in peer.report.suspects:
+        return peer.sent_at - peer.report.suspects[name] / 1000
+    is_fenced = peer.report.fencing.get(name) == "clean"
+    was_together = peer.report.node_name in {*own.report.members} - {*own.report.suspects}
+    return peer.sent_at - peer.report.age_ms / 1000 if is_fenced and was_together else NEVER

@@ -6,7 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from tests.simulation.episodes import run_episode, run_scenario
+from tests.simulation.checks import Check
+from tests.simulation.episodes import run, run_episode, run_scenario
 from tests.simulation.faults import Fault
 from tests.simulation.model.pacemaker import Options
 from tests.simulation.plans import Plan
@@ -89,3 +90,13 @@ def test_reconciler_does_not_return_the_ip_to_a_dead_node(
         assert not world.verdicts.violations
     assert (outcome.serving_at_end, outcome.moves) == ("n2", 1)
     assert outcome.downtime_seconds <= 15
+
+
+@pytest.mark.slow
+def test_minority_leaves_ip_of_a_clone_alone_although_its_cib_still_shows_quorum(monkeypatch):
+    options = Options(is_cloned=True, quorum_lag_seconds=3.0)
+    faults = Fault("dynamodb_outage", 0, 60), Fault("partition", 20, 30, node=1)
+    plan = Plan(episodes=(faults,), size=3, options=options, has_fallback=True)
+    assert not run(plan).violations
+    monkeypatch.setattr("eip_agent.pacemaker.corosync.add_quorum", lambda cluster, *_: cluster)
+    assert Check.SERVING_CLONE_KEEPS_IP in {each.check for each in run(plan).violations}

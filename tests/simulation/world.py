@@ -5,11 +5,12 @@
 from __future__ import annotations
 
 import itertools
+import math
 import random
 import shutil
 import tempfile
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import replace
 from typing import Any
@@ -56,6 +57,7 @@ class World:
         faults: The faults of the current episode.
         scopes: The number of active faults of each scope.
         interrupting_faults: The number of faults that let a move interrupt its target's connection.
+        after_next_move: The functions to call when EC2 next moves an IP to another node.
         timeline: The log of all programs, if the run keeps one.
     """
 
@@ -70,6 +72,7 @@ class World:
         self.faults: Episode = ()
         self.scopes: Counter[Scope] = Counter()
         self.interrupting_faults = 0
+        self.after_next_move: list[Callable[[], object]] = []
         self.clone_ids: set[str] = set()
         self._numbers = itertools.count(1)
         has_overlay_ips = "overlay" in plan.ips.values()
@@ -301,6 +304,12 @@ class World:
         self.observer.on_association_changed(change)
         if node and change.after and change.after.private_ip and self.interrupting_faults:
             node.interrupt_aws(self.rng.uniform(*RECONNECT_SECONDS))
+        if node and change.before and change.before.location.interface_id != node.interface_id:
+            while self.after_next_move:
+                self.after_next_move.pop()()
+            if self.plan.reconciler_after_move < math.inf:
+                seconds = change.visible_at - change.at + self.plan.reconciler_after_move
+                self.loop.at(seconds, self.region.run_reconciler)
 
 
 @contextmanager

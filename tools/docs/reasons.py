@@ -48,6 +48,7 @@ CRITERIA = {
     "has_sibling_ip": "Another floating IP of the service has moved to the node.",
     "has_ip": "EC2 shows the IP on the node.",
     "is_holder": "The node is the active node. The remaining criteria only compare other nodes.",
+    "has_used_fallback": "The node reports that it has moved the IP itself.",
     "keeps_own_ip": "The node would not lose an Elastic IP of its own.",
     "partition_size": "The node is in the larger partition with quorum.",
     "active_for_ms": "The node has been running the resource for longer.",

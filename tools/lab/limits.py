@@ -32,7 +32,7 @@ class Limit(Enum):
     # Safety.
     SERVICE_RESTART = 15, "how long a holder may lack its service while a claimant runs it"
     HEALTHY_NODE = 25, "after this long without a fault, the arbiter must know that a node serves"
-    UNNOTICED_DEATH = 5, "how long after its death a node may still get an IP from a serving node"
+    REPORT_DELIVERY = 2, "a healthy node counts as heard if its reports are stored this soon"
 
     # The fallback.
     ARBITER_SILENCE = 5, "how long a report must stay unconfirmed before a node may take an IP"

@@ -75,7 +75,6 @@ class AlertRecord:
         deliberate_stops: When an operator had disabled the service, or the cluster did not use the
             arbiter. No status and no alert is expected then.
         unreachable: When an injected fault made the arbiter unreachable.
-        apparent_deaths: When the active node was serving, but had neither an agent nor a peer.
         unmonitored: When no node had Pacemaker, an agent and access to AWS.
         stalls: When the lab's own process was stalled.
     """
@@ -93,7 +92,6 @@ class AlertRecord:
     aborts: Sequence[float] = ()
     deliberate_stops: Sequence[Interval] = ()
     unreachable: Sequence[Interval] = ()
-    apparent_deaths: Sequence[Interval] = ()
     unmonitored: Sequence[Interval] = ()
     stalls: Sequence[Interval] = ()
 
@@ -233,7 +231,7 @@ def _check_down_resolves(record: AlertRecord) -> Iterator[Violation]:
 
 def _check_no_false_down(record: AlertRecord) -> Iterator[Violation]:
     """Require a cause for each confirmed DOWN. The alert can arrive after the cause has ended."""
-    causes = [*_list_unplanned_gaps(record), *record.apparent_deaths]
+    causes = list(_list_unplanned_gaps(record))
     for start, end in record.unreachable:
         # The alert of an earlier gap might have to wait until AWS accepts it.
         if any(gap.start < end for gap in record.gaps):

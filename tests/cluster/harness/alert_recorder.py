@@ -131,7 +131,6 @@ class AlertRecorder:
             ),
             deliberate_stops=(*cluster.disabled_periods, *_find_intervals(self._without_arbiter)),
             unreachable=tuple(_find_intervals(self._unreachable)),
-            apparent_deaths=tuple(cluster.apparent_deaths),
             unmonitored=tuple(_find_intervals(self._unmonitored)),
             stalls=self._stalls.list_stalls(since),
         )

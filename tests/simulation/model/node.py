@@ -148,8 +148,8 @@ class Node:
         credentials = CredentialCache(metadata, metadata.credentials())
         arbiter, ec2 = FakeArbiterClient(self), ObservedEc2Client(self)
         agent = Agent(shared, self.manager, arbiter, metadata, credentials, ec2, storage)
-        observer = self.region.observer.fallback
-        observer.on_agent_started(self)
+        observer = self.region.observer
+        observer.fallback.on_agent_started(self)
 
         def report() -> None:
             agent.report()

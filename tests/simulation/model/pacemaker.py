@@ -8,6 +8,7 @@
 - Without fencing, each partition runs the service unless it lacks quorum and must stop.
 - In a merge, the CIB with the highest epoch wins, and its scores decide which instance stops.
 - Nodes that were in one partition before a merge finish joining together.
+- A partition's CIB can show the new members some time before the loss of quorum.
 - With fencing, nothing starts while a node is unclean. A fenced node can stay powered on.
 - An operation alerts only the node that ran it, and does so before the CIB shows the result.
 """
@@ -137,6 +138,7 @@ class Partition:
         failures: The CIB's copy of `Host.failures`, by node.
         updates: The number of changes to those copies.
         is_scheduling: The scheduler is about to run.
+        is_quorum_stale: Pacemaker has yet to notice that the partition has lost quorum.
     """
 
     members: list[Host]
@@ -147,6 +149,7 @@ class Partition:
     failures: dict[str, tuple[Failure, ...]] = field(default_factory=dict)
     updates: int = 0
     is_scheduling: bool = False
+    is_quorum_stale: bool = False
 
 
 @dataclass(frozen=True)
@@ -160,6 +163,7 @@ class Options:
         stickiness: The score that keeps the service on its node.
         stops_without_quorum: True for `no-quorum-policy=stop`, and False for `ignore`.
         is_cloned: Whether the service is a clone, which runs on every node that may run it.
+        quorum_lag_seconds: How long after a new membership Pacemaker notices a loss of quorum.
     """
 
     parts: tuple[str, ...] = ("web",)
@@ -169,6 +173,7 @@ class Options:
     stops_without_quorum: bool = True
     fencing: Fencing = "none"
     is_cloned: bool = False
+    quorum_lag_seconds: float = 0.0
 
 
 class Pacemaker:
@@ -346,6 +351,14 @@ class Pacemaker:
                 host.is_pending = True
                 self._run_later(host, seconds, partial(self._join, host))
         self._record_arbiter_state(partition)
+        has_lost_quorum = any(map(self.has_quorum, previous)) and not self.has_quorum(partition)
+        if has_lost_quorum and self.options.quorum_lag_seconds:
+            partition.is_quorum_stale = True
+            self._loop.at(self.options.quorum_lag_seconds, partial(self._notice_quorum, partition))
+
+    def _notice_quorum(self, partition: Partition) -> None:
+        partition.is_quorum_stale = False
+        self.wake()
 
     def _list_joining_groups(self, members: list[Host], dc: Host) -> list[list[Host]]:
         """Return the hosts that must join a new membership, grouped by when they finish."""
@@ -414,7 +427,7 @@ class Pacemaker:
 
     def _run_dc(self, partition: Partition) -> None:
         partition.is_scheduling = False
-        if not self.is_stalled(partition):
+        if not self.is_stalled(partition) and not partition.is_quorum_stale:
             self._fence_unclean_hosts(partition)
             if not self._is_busy(partition):
                 self._schedule(partition)

@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from eip_arbiter.api.handler import ApiHandler
-from eip_arbiter.api.queries import format_summary
+from eip_arbiter.api.queries import _format_node, format_summary
 from eip_arbiter.api.requests import Dependencies
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.arbitration.handler import ArbitrationHandler
@@ -170,6 +170,15 @@ class Region:
             return {"state": "unknown", "problems": []}
         last_check = self.store.checks.get(cluster_id, CheckResult())
         return dict(format_summary(self._dependencies.checker.check_cluster(state, last_check)))
+
+    def read_nodes(self, cluster_id: str) -> dict[str, Any]:
+        """Return the nodes that `eip-arbiter status` would show now, by instance ID."""
+        state = self.store.read(cluster_id)
+        if state is None or not state.addresses:
+            return {}
+        health = self._dependencies.checker.check_cluster(state, CheckResult())
+        members = health.addresses[0].context.state.verified_nodes
+        return {id_: _format_node(health, node) for id_, node in members.items()}
 
     def run_reconciler(self) -> None:
         """Start one invocation of the reconciler."""

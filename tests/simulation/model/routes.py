@@ -115,7 +115,9 @@ class RouteTables:
         overlay_ip = self._overlay_ips[table_id, destination]
         before, after = (_to_association(each) for each in (previous, target))
         self._ec2.set_overlay_target(overlay_ip.id, self._find_common_target(overlay_ip))
-        change = AssociationChange(now, overlay_ip.id, before, after, term, requested_at)
+        change = AssociationChange(
+            now, overlay_ip.id, before, after, term, requested_at, visible_at
+        )
         self._ec2.on_change(change)
 
     def _find_common_target(self, overlay_ip: OverlayIp) -> Association | None:

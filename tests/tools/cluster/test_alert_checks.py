@@ -105,11 +105,6 @@ CASES = {
         build(20, 205, gaps=[], unreachable=[(0, 200)], node_losses=[5]),
         "no_false_down",
     ),
-    "alert long after an apparent death": (
-        build(21, 25, gaps=[], apparent_deaths=[(0, 20)]),
-        build(51, 55, gaps=[], apparent_deaths=[(0, 20)]),
-        "no_false_down",
-    ),
     "alert long after a gap": (
         build(21, 25, gaps=[gap(0, 20)]),
         build(51, 55, gaps=[gap(0, 20)]),

@@ -23,7 +23,7 @@ def left(node: Node, restored: tuple[str, ...] = ("eip",)) -> Node:
 def test_cluster_whose_members_have_all_left_sends_no_alert() -> None:
     cluster = assess(left(n1(ago_ms=90_000)), left(n2(ago_ms=90_000)))
     assert [each.command.split()[1] for each in cluster.problems] == ["leave"]
-    assert update_alerts(cluster, {}, NOW + HOUR_MS)[1] == []
+    assert update_alerts(replace(cluster, at_ms=NOW + HOUR_MS), {}, NOW + HOUR_MS)[1] == []
 
 
 def test_cluster_that_has_left_without_a_resource_agent_is_a_warning() -> None:
@@ -51,7 +51,8 @@ def test_node_that_dies_after_it_has_left_is_an_alert_while_another_node_reports
     survivor = with_old_agent(n1(members=("n1",), suspects={"n2": 60_000}))
     cluster = assess(survivor, left(n2(ago_ms=90_000)))
     alerts, _ = update_alerts(cluster, {}, NOW)
-    assert (cluster.severity, bool(update_alerts(cluster, alerts, NOW + HOUR_MS)[1])) == (
+    later = replace(cluster, at_ms=NOW + HOUR_MS)
+    assert (cluster.severity, bool(update_alerts(later, alerts, NOW + HOUR_MS)[1])) == (
         "warning",
         True,
     )

@@ -26,3 +26,15 @@
   near_miss: true
   expect: {rule: unchanged, kind: keep}
   message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
+
+- name: one-copy-of-a-clone-has-just-used-its-fallback
+  description: EC2 does not show the move of n3 yet. A grant to n2 would move the IP a second time.
+  nodes:
+    n1: {resources: {eip: stopped for 8 s}}
+    n2: {next_within: 250 ms, resources: {eip: started for 90 s}, pending_claims: [eip], service: running}
+    n3: {next_within: 250 ms, resources: {eip: started for 60 s}, pending_claims: [eip], service: running,
+         used_fallback: 2 s ago}
+  confirmed: [n1, n2, n3]
+  addresses: {eip: {holder: n1, looked_up: 0 s ago}}
+  expect: {rule: fallback, kind: grant, to: n3, call: move}
+  message: "n3 gets 203.0.113.10 (eip): n3 moved the IP itself at 2026-11-22 12:59:58 UTC, using its fallback"

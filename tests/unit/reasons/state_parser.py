@@ -193,6 +193,8 @@ def parse_address(
     if section.has("looked_up"):
         checked_at_ms = NOW - section.take_age_ms("looked_up")
         address = address.with_observed(checked_at_ms=checked_at_ms, is_verified=True)
+    if section.has("found"):
+        address = address.with_observed(found_at_ms=NOW - section.take_age_ms("found"))
     for part in (section, request):
         if part:
             part.reject_unknown_keys()

@@ -260,7 +260,11 @@
 - name: witness-sees-that-a-silent-holder-has-stopped
   description: The agents of n1 and n2 are dead, and n3 reaches both nodes.
   extends: third-node-witnesses-a-failover
-  changes: {nodes.n1.received: 60 s ago, nodes.n3.lost: {}, nodes.n3.challenging_for: null}
+  changes:
+    nodes.n1.received: 60 s ago
+    nodes.n3.lost: {}
+    nodes.n3.challenging_for: null
+    addresses.eip.looked_up: 40 s ago
   expect: {rule: witness, kind: grant, to: n2, call: move}
   message: "n2 gets 203.0.113.10 (eip): n3 reports that the service has moved to n2"
 

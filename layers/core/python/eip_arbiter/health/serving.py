@@ -21,6 +21,8 @@ from eip_arbiter.health.readiness import (
 
 DESCRIBE_LAG_MS = 60_000
 """How long after a move EC2 and the instance metadata might still show the IP's old location."""
+MAX_PROOF_AGE_MS = FRESH_FACTOR * FIRST_REPORT_WAIT_MS
+"""For how long after it was sent a report shows that its node works."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,7 +131,7 @@ def _has_expired(observed: ServiceObservation, report: LastReport, now_ms: int) 
     a short interval remains valid for about as long as a report in the steady state.
     """
     fresh_ms = FRESH_FACTOR * report.next_report_within_ms + FRESH_SLACK_MS
-    max_age_ms = max(fresh_ms, FRESH_FACTOR * FIRST_REPORT_WAIT_MS)
+    max_age_ms = max(fresh_ms, MAX_PROOF_AGE_MS)
     return observed.state == ServiceState.RUNNING and now_ms - report.sent_at_ms > max_age_ms
 
 
