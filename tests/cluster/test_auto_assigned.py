@@ -6,6 +6,8 @@ IP. `test_failover` stops Corosync on this network.
 
 from __future__ import annotations
 
+import time
+
 from tests.cluster.harness.cluster import Cluster
 from tests.cluster.harness.scenario import ONE_MOVE, scenario
 from tests.cluster.test_partitions import merge, partition_until_cluster_reacts
@@ -63,12 +65,16 @@ def test_ip_returns_after_a_manual_move(cluster: Cluster) -> None:
     cluster.wait_until_served()
 
 
-@scenario("auto-assigned-web", downtime_seconds=30, moves=2)
+@scenario("auto-assigned-web", downtime_seconds=60, moves=4)
 def test_ip_returns_after_a_disassociation(cluster):
     """The node loses its access to AWS with the IP, so it cannot report the loss."""
     cluster.observe()
-    ec2 = cluster.aws.client("ec2")
-    (address,) = ec2.describe_addresses(PublicIps=[cluster.client.network.address])["Addresses"]
-    ec2.disassociate_address(AssociationId=address["AssociationId"])
-    cluster.observe(3)
-    cluster.wait_until_served()
+    ec2, ips = cluster.aws.client("ec2"), [cluster.client.network.address]
+    for _ in range(2):  # The second time, the node has yet to report again.
+        since = time.monotonic()
+        (address,) = ec2.describe_addresses(PublicIps=ips)["Addresses"]
+        ec2.disassociate_address(AssociationId=address["AssociationId"])
+        cluster.observe(3)
+        cluster.wait_until_served()
+        assert max(cluster.measure_gaps(since)) < 30
+        cluster.observe(2)

@@ -553,7 +553,12 @@ class SafetyObserver:
             and service.get_instance(node.name, name).state == "running"
             and (
                 address.ip in (report.public_ips or ())
-                or (address.is_overlay_ip and address.observed.targets == {node.interface_id})
+                # No report shows an overlay IP, and an unfinished move outdates its last lookup.
+                or (
+                    address.is_overlay_ip
+                    and not address.decision.is_moving
+                    and address.observed.targets == {node.interface_id}
+                )
             )
             for name, address in invocation.snapshot.addresses.items()
         )
