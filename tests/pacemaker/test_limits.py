@@ -9,7 +9,7 @@ import pytest
 from eip_agent.finding import Level
 
 from tests.pacemaker.doctor.test_checks import assert_only, load, run_checks
-from tests.pacemaker.setup.test_setup import AWSEIP, WEB, assert_refused, group
+from tests.pacemaker.setup.test_setup import AWSEIP, WEB, assert_refused, group, kill_setup
 from tests.support.agent.offline_cluster import OfflineCluster
 from tests.support.agent.setup_cluster import IP, FakeCluster
 
@@ -63,9 +63,7 @@ def test_setup_refuses_before_any_change(
 
 
 def test_interrupted_setup_is_finished_although_the_cluster_has_grown(new: FakeCluster) -> None:
-    new.interrupt_after = 1
-    assert new.run_setup() != 0
-    new.interrupt_after = None
+    kill_setup(new, 1)
     add_offline_nodes(new.path, ["x" * 66])
     assert new.run_setup() == 0
 

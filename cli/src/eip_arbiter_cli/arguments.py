@@ -56,7 +56,9 @@ def _parse_items(context: click.Context, parameter: click.Parameter, value: Any)
 
 
 def keep_text(_context: click.Context, _parameter: click.Parameter, value: Any) -> Any:
-    """Return free text as it was typed."""
+    """Return free text as it was typed, unless it is the next option on the command line."""
+    if re.fullmatch(r"--?[A-Za-z][\w-]*(=.*)?", str(value)):
+        raise click.BadParameter(f"{str(value)!r} is an option, so the value is missing.")
     return value
 
 
@@ -77,8 +79,14 @@ class Seconds(click.IntRange):
 
 
 def parse_minutes(_context: click.Context, _parameter: click.Parameter, value: Any) -> int | None:
-    """Return a duration in minutes, rounded up."""
-    return None if value is None else math.ceil(_parse_seconds(value) / 60)
+    """Return the duration of a silence in minutes, rounded up."""
+    if value is None:
+        return None
+    minutes = math.ceil(_parse_seconds(value) / 60)
+    if not 1 <= minutes <= durations.MAX_SILENCE_DAYS * 24 * 60:
+        limit = f"from 1 minute to {durations.MAX_SILENCE_DAYS} days"
+        raise click.BadParameter(f"a silence can last {limit}, but not {value!r}.")
+    return minutes
 
 
 def parse_time(_context: click.Context, _parameter: click.Parameter, value: Any) -> str | None:
@@ -107,12 +115,13 @@ def parse_time(_context: click.Context, _parameter: click.Parameter, value: Any)
     return f"{clock}{'-' if offset < 0 else '+'}{hours:02}:{minutes:02}"
 
 
-def parse_new_file(_context: click.Context, _parameter: click.Parameter, value: Any) -> Path | None:
+def parse_new_file(context: click.Context, parameter: click.Parameter, value: Any) -> Path | None:
     """Return the path of a file that the command writes after it has made its other changes."""
     if value is None:
         return None
+    text = keep_text(context, parameter, value)
     # A shell does not expand the tilde in --save=~/agent.sh.
-    path = Path(os.path.expanduser(value))  # noqa: PTH111 - `Path` fails for an unknown user
+    path = Path(os.path.expanduser(text))  # noqa: PTH111 - `Path` fails for an unknown user
     if path.is_dir() or not path.parent.is_dir():
         raise click.BadParameter(f"{str(value)!r} is not a file in an existing directory.")
     return path

@@ -5,6 +5,8 @@ This module must not import boto3, Click or Rich, because the demo uses it witho
 
 from __future__ import annotations
 
+import json
+import re
 from collections.abc import Collection, Mapping
 from typing import Any
 
@@ -64,39 +66,9 @@ def build_policy(
     return {"Version": "2012-10-17", "Statement": statements}
 
 
-def restrict_policy(policy: Mapping[str, Any], instance_ids: Collection[str]) -> dict[str, Any]:
-    """Return a copy of a fallback policy without the nodes that are not in `instance_ids`.
-
-    A statement that applies to none of the instances is omitted, so the result can have none.
-    """
-    statements = []
-    for statement in policy["Statement"]:
-        condition = statement.get("Condition", {})
-        callers = condition.get("ArnEquals", {}).get(_CALLER_KEY, [])
-        # IAM accepts a single value in place of a list, and other tools may write that form.
-        callers = [callers] if isinstance(callers, str) else callers
-        if kept := [arn for arn in callers if arn.rpartition("/")[2] in instance_ids]:
-            restricted = {**condition, "ArnEquals": {_CALLER_KEY: kept}}
-            statements.append({**statement, "Condition": restricted})
-    return {**policy, "Statement": statements}
-
-
-def restrict_addresses(policy: Mapping[str, Any], needed_ids: Collection[str]) -> dict[str, Any]:
-    """Return a copy of a fallback policy for only these Elastic IPs and route tables."""
-    has_elastic_ip = any(each.startswith("eipalloc-") for each in needed_ids)
-    statements = []
-    for statement in policy["Statement"]:
-        arns = statement["Resource"]
-        if statement["Action"] in ("ec2:AssociateAddress", "ec2:ReplaceRoute"):
-            arns = [
-                arn
-                for arn in ([arns] if isinstance(arns, str) else arns)
-                if arn.rpartition("/")[2] in needed_ids
-                or (has_elastic_ip and (":instance/" in arn or ":network-interface/" in arn))
-            ]
-        if arns:
-            statements.append({**statement, "Resource": arns})
-    return {**policy, "Statement": statements}
+def list_ids(policy: Mapping[str, Any]) -> set[str]:
+    """Return the instances, Elastic IPs and route tables that a fallback policy names."""
+    return set(re.findall(r":(?:instance|elastic-ip|route-table)/([\w-]+)", json.dumps(policy)))
 
 
 def is_hidden_from_leaving(policy: Mapping[str, Any]) -> bool:

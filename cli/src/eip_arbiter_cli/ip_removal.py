@@ -9,11 +9,12 @@ import click
 from eip_contract.responses import AddressStatus
 from eip_contract.tags import TAG_CLUSTER, TAG_PRIVATE_IP_PREFIX, get_tags
 
-from eip_arbiter_cli import fallback_plan, options, waiting
+from eip_arbiter_cli import options, waiting
 from eip_arbiter_cli.account import Account, PreconditionError, sanitize_tag
 from eip_arbiter_cli.addresses import index_registered_addresses, parse_destination
 from eip_arbiter_cli.client import get_operator_name
 from eip_arbiter_cli.ec2_view import Ec2View
+from eip_arbiter_cli.fallback_rebuild import Rebuild
 from eip_arbiter_cli.installer import parse_release
 from eip_arbiter_cli.options import Context, global_options_and_context
 from eip_arbiter_cli.untagging import plan_untag, plan_untag_route_tables
@@ -57,13 +58,12 @@ def remove_ip(context: Context, /, cluster: str, address: str, **arguments: Any)
     removal = partial(waiting.wait, account, lambda: "" if remove() else "No response.")
     account.changes.append((f"remove {ip} from the arbiter", removal))
     if not arguments["state_only"]:
-        _plan_cleanup(account, resource, remaining)
+        _plan_cleanup(account, resource, ip)
     warning = f"WARNING: {ip} stays where it is, so its clients lose the service at the next move."
     changes = account.confirm_and_apply(
         [warning], yes=arguments["yes"], dry_run=arguments["dry_run"]
     )
     waiting.wait(account, partial(_describe_following_node, account, resource))
-    waiting.wait_until_settled(account)
     message = (
         f"{ip} was removed from {cluster}. Its Pacemaker resource {resource} is unchanged, and "
         "EIP Arbiter no longer needs it."
@@ -109,17 +109,12 @@ def _plan_untag_address(account: Account, ip: str) -> None:
         raise PreconditionError(f"{problem}, and then pass --state-only.")
 
 
-def _plan_cleanup(account: Account, resource: str, remaining: dict[str, AddressStatus]) -> None:
+def _plan_cleanup(account: Account, resource: str, ip: str) -> None:
     """Plan to remove the nodes' tags for a resource, and the permissions that no IP needs."""
     nodes, key = account.find_instances_by_id(account.members), TAG_PRIVATE_IP_PREFIX + resource
     if ids := [node["InstanceId"] for node in nodes if key in get_tags(node)]:
         plan_untag(account, ids, [key])
-    has_overlay_ip = any(each["private_ip_index"] is None for each in remaining.values())
-    tables = account.find_route_tables(nodes) if has_overlay_ip else []
-    view = Ec2View(account.find_elastic_ips(), tables)
-    needed = {x["AllocationId"] for ip, x in view.elastic_ips.items() if ip in remaining}
-    needed.update(*map(view.find_targets, remaining))
-    account.changes += fallback_plan.list_address_removals(account, nodes, needed)
+    Rebuild(account, nodes, ip).plan()
 
 
 def _describe_following_node(account: Account, resource: str) -> str:

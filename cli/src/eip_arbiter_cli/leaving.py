@@ -90,7 +90,7 @@ def _plan_fallback_policies(
     codes = [warning["code"] for warning in preview.get("warnings", ())]
     is_without_agent = codes.count("left_without_failover") == len(account.status["addresses"])
     if not preview["known"] or is_without_agent:
-        fallback_plan.plan_node_removal(account, nodes, [])
+        fallback_plan.plan_deletion(account, nodes)
         return []
     running = {node["InstanceId"] for node in nodes if node["State"]["Name"] != "stopped"}
     unchecked = running.intersection(preview.get("not_left", running))

@@ -14,11 +14,12 @@ from eip_contract.tags import (
     get_tags,
 )
 
-from eip_arbiter_cli import fallback_plan, installer, options
+from eip_arbiter_cli import installer, options
 from eip_arbiter_cli.account import Account, PreconditionError
 from eip_arbiter_cli.client import get_operator_name
 from eip_arbiter_cli.ec2_view import Ec2View, read_tagged_addresses
 from eip_arbiter_cli.errors import AccessDeniedError, CommandError
+from eip_arbiter_cli.fallback_rebuild import Rebuild
 from eip_arbiter_cli.options import Context, global_options_and_context
 from eip_arbiter_cli.output import format_address
 from eip_arbiter_cli.untagging import (
@@ -76,10 +77,9 @@ def remove_node(context: Context, /, cluster: str, node: str, **arguments: Any) 
     # A terminated node is not in `instances`, but the fallback policy still names the node.
     if not arguments["state_only"]:
         tagged = account.find_instances({f"tag:{TAG_CLUSTER}": [cluster]})
-        cluster_nodes = tagged + account.find_instances_by_id(registered)
-        remaining = [item for item in cluster_nodes if item["InstanceId"] != instance_id]
+        cluster_nodes = instances + tagged + account.find_instances_by_id(registered)
         with _suggest_state_only():
-            fallback_plan.plan_node_removal(account, instances, remaining)
+            Rebuild(account, cluster_nodes, instance_id).plan()
     notes = []
     if instances:
         uninstall = installer.AgentDeployment(account, instances, None).uninstall

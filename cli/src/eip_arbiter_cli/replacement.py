@@ -65,6 +65,9 @@ def _check_replaceable(account: Account, old: str, new: str) -> None:
     if any(problem["kind"] == "trial" for problem in account.status["problems"]):
         problem = f"In a trial, another resource agent moves {old}, so it cannot be replaced"
         raise PreconditionError(f"{problem}. {_CHANGE_IP_HINT}")
+    if all(node.get("silent") is not False for node in account.members.values()):
+        problem = f"No agent is reporting, so the arbiter would not move {new}"
+        raise PreconditionError(f"{problem}. Run: {account.build_command('status')}")
     for address in registered.values():
         if address["request"]:
             command = account.build_command("cancel", "--resource", address["resource"])

@@ -15,7 +15,8 @@ All knowledge is in one immutable `Snapshot`. Pure functions derive everything e
     report: What to report.
     failover_request: The progress of an operator's request to move the service to this node.
     changes: What to change in the cluster, and when that is safe.
-    arrival: Whether a starting resource must wait for its floating IP.
+    arrival: Whether a resource must wait for its floating IP, or restart because of it.
+    shutout: Which address to close while a writable database restarts.
     fallback: Whether to move a floating IP without the arbiter.
     pending: Which results the commands should wait for.
     schedule: When each task is due.

@@ -18,6 +18,8 @@ from tools.lab.emulator.journal import Entry, Move, Reroute
 from tools.lab.environment import Environment
 
 _LINK = "client"
+PUBLIC_ADDRESS = "198.51.100.7"
+"""The source address of an Elastic IP's client. On AWS, each such client has a public address."""
 
 
 class ClientNetwork:
@@ -39,6 +41,7 @@ class ClientNetwork:
         network.connect_client(_LINK, FIRST_HOST_NUMBER, self._namespace.pid)
         self.address = self._find_address()
         if resource in environment.world.addresses:
+            network.translate_client_source(self.pid, PUBLIC_ADDRESS)
             environment.at_boot.append(self._translate_elastic_ip)
             self._translate_on_all_nodes()
         self._target = self.address
@@ -83,8 +86,14 @@ class ClientNetwork:
 
     def _translate_elastic_ip(self, cluster: RealCluster, node: str) -> None:
         """Translate the Elastic IP to the node's private IP, as an internet gateway does."""
-        rule = f"PREROUTING -d {self.address} -j DNAT --to-destination {cluster.address(node)}"
-        cluster.shell(node, f"iptables -w -t nat -A {rule}")
+        instance = self._environment.world.nodes.get(node)
+        private_ip = instance.private_ip if instance else cluster.address(node)
+        cluster.shell(
+            node,
+            f"ip address replace {private_ip}/32 dev lo\n"
+            f"ip route replace {PUBLIC_ADDRESS} via {network.get_aws_address(FIRST_HOST_NUMBER)}\n"
+            f"iptables -w -t nat -A PREROUTING -d {self.address} -j DNAT --to {private_ip}",
+        )
 
     def _on_journal_entry(self, entry: Entry) -> None:
         if isinstance(entry, Move | Reroute):  # A subscriber must not block the EC2 API.

@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import re
 import signal
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
@@ -16,6 +17,7 @@ from tests.cluster.harness.alert_recorder import parse_alert
 from tests.cluster.harness.cluster import Cluster
 from tests.cluster.harness.terminal import Terminal, find_install_command
 from tests.docs.pages import DOCS
+from tools.lab.cluster.systemd_node import SystemdNode
 from tools.lab.deployment import CLUSTER_ID
 from tools.lab.emulator import seeding
 from tools.lab.emulator.world import Address
@@ -66,9 +68,10 @@ def install_agents(cluster: Cluster, output_of_join: str, nodes: Sequence[str] =
     """Paste the command of `join` on some nodes (default: all), and act as systemd would."""
     for node in nodes or cluster.nodes:
         cluster.machines.shell(node, find_install_command(output_of_join))
-        cluster.run("systemctl enable eip-agent.service", node)
-        cluster.kill_agent(node, signal.SIGTERM)
-        cluster.start_agent(node)
+        if not isinstance(cluster.machines.node(node), SystemdNode):
+            cluster.run("systemctl enable eip-agent.service", node)
+            cluster.kill_agent(node, signal.SIGTERM)
+            cluster.start_agent(node)
 
 
 def add_cluster(cluster: Cluster, *options: str) -> None:
@@ -135,6 +138,21 @@ def expect_no_restart(cluster: Cluster) -> Iterator[None]:
     yield
     cluster.wait_until_idle()
     assert cluster.count_restarts() == before
+
+
+@contextlib.contextmanager
+def expect_starts(cluster: Cluster, count: int, *, gap_seconds: float) -> Iterator[None]:
+    """Require a number of starts of the service in a block, limited gaps, and no failed action."""
+    since, before = time.monotonic(), cluster.count_restarts()
+    yield
+    cluster.observe(6)  # Instance metadata lags, so a restart can follow that late.
+    cluster.wait_until_idle()
+    gaps = cluster.measure_gaps(since)
+    cluster.log(f"The gaps were {[round(each, 1) for each in gaps]} s")
+    # `fence_aws` needs EC2 too.
+    failed = [each for each in cluster.pacemaker.list_failed_actions() if "fence" not in each]
+    assert (cluster.count_restarts() - before, failed) == (count, [])
+    assert sum(gaps) <= gap_seconds
 
 
 @contextlib.contextmanager

@@ -7,10 +7,10 @@ from typing import Any
 
 import jsonschema
 import pytest
-from eip_arbiter.api.administration import MAX_SILENCE_DAYS
 from eip_arbiter.api.handler import ACTIONS
 from eip_arbiter.api.requests import RefusedError
 from eip_arbiter.api.validation import ACTION_SCHEMAS, SCHEMA, validate_request
+from eip_contract.durations import MAX_SILENCE_DAYS
 from eip_contract.validation import NAME_PATTERN, format_untrusted
 
 from tests import ROOT

@@ -105,13 +105,19 @@ def set_client_route(pid: int, destination: str, number: int | None) -> None:
     _run_ip([f"route replace {route}"], pid)
 
 
+def translate_client_source(pid: int, source: str) -> None:
+    """Make a client's connections come from `source`, except those to the nodes' own addresses."""
+    rule = f"-t nat -A POSTROUTING ! -d {AWS_ADDRESS}/24 -o eth0 -j SNAT --to-source {source}"
+    _run(["nsenter", "-t", str(pid), "-n", "--", "iptables", "-w", *rule.split()])
+
+
 def translate_client_traffic(pid: int, destination: str, target: str) -> None:
     """Send a client's connections for `destination` to `target`, and drop those to other IPs."""
     rules = (
-        f"*nat\n-A OUTPUT -d {destination} -j DNAT --to-destination {target}\nCOMMIT\n"
-        f"*filter\n-A OUTPUT ! -d {target} -j DROP\nCOMMIT\n"
+        f"*nat\n-F OUTPUT\n-A OUTPUT -d {destination} -j DNAT --to-destination {target}\nCOMMIT\n"
+        f"*filter\n-F OUTPUT\n-A OUTPUT ! -d {target} -j DROP\nCOMMIT\n"
     )
-    _run(["nsenter", "-t", str(pid), "-n", "--", "iptables-restore", "-w"], rules)
+    _run(["nsenter", "-t", str(pid), "-n", "--", "iptables-restore", "-w", "--noflush"], rules)
 
 
 def _build_mac(number: int, link: int) -> str:

@@ -4,6 +4,11 @@ from __future__ import annotations
 
 import re
 
+MAX_SILENCE_DAYS = 90
+"""The longest silence. The limit ensures that a forgotten silence does not hide alerts forever.
+
+The schema of the API's requests has the same limit for `minutes`.
+"""
 _SECONDS_PER_UNIT = {
     name: seconds
     for seconds, names in (

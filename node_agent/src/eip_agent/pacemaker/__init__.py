@@ -5,6 +5,8 @@
     movers: The resources whose agents move a floating IP themselves.
     crm_mon: The status: where each resource runs.
     services: Combines both into the `Cluster` that the agent uses.
+    replacement_states: The state of the resources that `setup` has replaced.
+    databases: The databases that might accept writes before their promotion.
     constraints: The agent's own location constraints.
     required_settings: Which of the settings that `setup` adds are missing.
     scheduler: Asks whether a service would run on a node.

@@ -6,16 +6,23 @@ explains why a cluster without fencing needs `multiple-active` and a stickiness.
 
 from __future__ import annotations
 
+import contextlib
+import json
 import re
 import xml.etree.ElementTree as ET
 from collections.abc import Sequence
 
 from eip_agent.cluster import Cluster
-from eip_agent.pacemaker.cib import Configuration, get_property, parse_score
+from eip_agent.pacemaker.cib import TRUE_VALUES, Configuration, get_property, parse_score
 
 ALERT_AGENT = "/usr/lib/eip-agent/eip-agent-alert"
 MARKER_NAME = "eip-agent-setup"
 """The cluster property that records an unfinished setup."""
+END_SETUP = (
+    *("cibadmin", "--delete-all", "--force", "--xpath"),
+    f"//crm_config/*[nvpair/@name='{MARKER_NAME}']|//crm_config//nvpair[@name='maintenance-mode']",
+)
+"""The command that deletes that record, and ends maintenance mode."""
 STICKINESS = "resource-stickiness"
 _STOP_UNEXPECTED_VERSION = [2, 1, 3]
 
@@ -35,6 +42,18 @@ def has_missing_settings(configuration: Configuration, cluster: Cluster, pipe: s
     if supports_stop_unexpected(cib) and not has_multiple_active:
         return True
     return not has_default_stickiness(cib)
+
+
+def is_setup_abandoned(cib: ET.Element, cluster: Cluster) -> bool:
+    """Return True if `setup` has begun maintenance mode on a node that is now lost.
+
+    A node that has shut down cleanly does not count, because it has left its resources running.
+    """
+    with contextlib.suppress(ValueError, KeyError, TypeError):
+        marker = json.loads(get_property(cib, MARKER_NAME))
+        was_in_maintenance = str(marker["previous_mode"]).lower() in TRUE_VALUES
+        return marker["node"] in cluster.lost | cluster.unclean and not was_in_maintenance
+    return False
 
 
 def has_alert(cib: ET.Element, pipe: str) -> bool:

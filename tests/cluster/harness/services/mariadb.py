@@ -130,3 +130,9 @@ class MariaDb(Database):
                 if (node := line.decode().strip()) in self.cluster.nodes:
                     return node
         raise ConnectionError(f"row {number} was not acknowledged")
+
+
+class WritableMariaDb(MariaDb):
+    """MariaDB with its default behavior: it accepts writes from its start."""
+
+    read_only_setting = ""

@@ -1,0 +1,98 @@
+"""Reads the state of the resources with which `setup` has replaced the agents that move IPs."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import xml.etree.ElementTree as ET
+
+from eip_agent.cluster import Cluster, ClusterError, Mode, Replacement, Service
+from eip_agent.pacemaker import databases, own_agents, runner
+from eip_agent.pacemaker.cib import Configuration, find_probed, get_property
+from eip_agent.pacemaker.required_settings import MARKER_NAME
+
+_STATE_FILE = "/run/Dummy-{}.state"
+
+
+def read_replacements(
+    configuration: Configuration, cluster: Cluster, previous: Cluster
+) -> dict[str, Replacement]:
+    """Return the value of `Cluster.replacements`. `previous` is the last poll."""
+    path = f"configuration/resources//primitive[@provider='{own_agents.PROVIDER}']"
+    primitives, found = configuration.cib.findall(path), {}
+    for name, service in cluster.services.items():
+        if (primitive := _find_primitive(primitives, cluster, name)) is None:
+            continue
+        resource, last = primitive.attrib["id"], previous.replacements.get(name, Replacement())
+        if service.mode is Mode.UNMANAGED:
+            is_manual = not get_property(configuration.cib, MARKER_NAME)
+        else:  # The probes of a refresh can outlast maintenance mode.
+            is_manual = last.is_manual and _awaits_probe(configuration, resource, cluster.node_name)
+        if primitive.get("type") != "Dummy":
+            was_absent = is_manual and (last.was_unconfigured or _lacks_ip(primitive))
+            found[name] = Replacement(resource, is_manual=is_manual, was_unconfigured=was_absent)
+            continue
+        writable = databases.find_writable(configuration, service.parts)
+        found[name] = Replacement(
+            resource,
+            started_with=_read_state_file(resource),
+            restarts=_list_restarts(configuration, cluster, service, resource),
+            is_manual=is_manual,
+            writable_databases={
+                database: removed
+                for database, removed in writable.items()
+                if resource in configuration.find_restarted(database)
+            },
+        )
+    return found
+
+
+def _find_primitive(primitives: list[ET.Element], cluster: Cluster, name: str) -> ET.Element | None:
+    """Return the replacement that names a followed resource, or else its service's only one."""
+    unnamed = []
+    for primitive in primitives:
+        resource, wait_file = primitive.attrib["id"], _get_parameter(primitive, "wait_file")
+        followed = os.path.basename(wait_file).partition("-")[2] or resource
+        if followed == name:
+            return primitive
+        if followed not in cluster.services and resource in cluster.services[name].all_parts:
+            unnamed.append(primitive)
+    anchors = [each.anchor for each in cluster.services.values()]
+    has_one_ip = anchors.count(cluster.services[name].anchor) == 1
+    return unnamed[0] if has_one_ip and len(unnamed) == 1 else None
+
+
+def _awaits_probe(configuration: Configuration, resource: str, node: str) -> bool:
+    probed = find_probed(configuration.cib)
+    return probed is not None and (resource, node) not in probed
+
+
+def _list_restarts(
+    configuration: Configuration, cluster: Cluster, service: Service, resource: str
+) -> tuple[str, ...]:
+    """Return what restarts with a resource, if it can start again and no promotion can change."""
+    restarted = configuration.find_restarted(resource)[1:]
+    involved = {*service.all_parts, *configuration.find_later(resource)}
+    has_quorum = cluster.quorate or get_property(configuration.cib, "no-quorum-policy") == "ignore"
+    can_start = has_quorum and not cluster.unclean and service.mode is Mode.MANAGED
+    is_single = set(service.active_on) <= {cluster.node_name}  # It is nowhere during a probe.
+    is_safe = can_start and is_single and involved.isdisjoint(configuration.promotable)
+    return tuple(restarted) if is_safe else ()
+
+
+def _read_state_file(resource: str) -> str:
+    with contextlib.suppress(OSError), open(_STATE_FILE.format(resource), "rb") as file:
+        return file.read().decode(errors="replace").strip()
+    return ""
+
+
+def _lacks_ip(primitive: ET.Element) -> bool:
+    """Return True if a resource's overlay IP is known to be on no interface of this node."""
+    with contextlib.suppress(ClusterError):
+        return not runner.run("ip", "address", "show", "to", _get_parameter(primitive, "ip"))
+    return False
+
+
+def _get_parameter(primitive: ET.Element, name: str) -> str:
+    pair = primitive.find(f"instance_attributes/nvpair[@name='{name}']")
+    return "" if pair is None else pair.get("value", "")

@@ -1,0 +1,52 @@
+"""`setup` refuses a layout in which the change of an agent would restart or move the service."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.pacemaker.setup.test_setup import AWSEIP, WEB, assert_refused, cluster, group  # noqa: F401
+
+# ruff: noqa: F811 - the tests' parameter is the imported fixture
+
+
+def add_default(cluster, provider, agent):
+    section = f"""<meta_attributes id="by-agent" score="5"><rule id="rule" score="INFINITY">
+      <rsc_expression id="type" class="ocf" provider="{provider}" type="{agent}"/></rule>
+      <nvpair id="value" name="resource-stickiness" value="500"/></meta_attributes>"""
+    text = cluster.path.read_text().replace("</rsc_defaults>", f"{section}</rsc_defaults>")
+    cluster.path.write_text(text)
+
+
+def test_cluster_without_probes_is_refused(cluster, capsys):
+    cluster.start(group(AWSEIP, WEB), properties={"enable-startup-probes": "false"})
+    assert_refused(cluster, capsys, "enable-startup-probes=false")
+
+
+@pytest.mark.parametrize(("node", "score", "is_refused"), [("n1", "5", True), ("n2", "-5", False)])
+def test_resource_must_be_probed_on_its_own_node(cluster, capsys, node, score, is_refused):
+    values = f'id="hidden" rsc="service" node="{node}" score="{score}" resource-discovery="never"'
+    cluster.start(group(AWSEIP, WEB), f"<rsc_location {values}/>")
+    if is_refused:
+        assert_refused(cluster, capsys, "resource-discovery=never in hidden")
+    else:
+        assert (cluster.run_setup(), cluster.actions) == (0, [])
+
+
+@pytest.mark.parametrize("agent", ["heartbeat:awseip", "eip-agent:Dummy"])
+def test_default_that_selects_the_old_or_the_new_agent_is_refused(cluster, capsys, agent):
+    cluster.start(group(AWSEIP, WEB), defaults={"resource-stickiness": "1"})
+    add_default(cluster, *agent.split(":"))
+    assert_refused(cluster, capsys, "by-agent selects resources by their agent")
+
+
+def test_default_for_another_agent_is_no_obstacle(cluster):
+    cluster.start(group(AWSEIP, WEB), defaults={"resource-stickiness": "1"})
+    add_default(cluster, "heartbeat", "nginx")
+    assert (cluster.run_setup(), cluster.actions) == (0, [])
+
+
+def test_leaving_has_the_same_check(cluster, capsys):
+    cluster.start(group(AWSEIP, WEB), defaults={"resource-stickiness": "1"})
+    assert cluster.run_setup() == 0
+    add_default(cluster, "heartbeat", "awseip")
+    assert_refused(cluster, capsys, "by-agent selects resources by their agent", leave=True)
