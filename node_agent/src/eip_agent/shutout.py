@@ -15,7 +15,9 @@ def find_exposed_ip(snapshot: Snapshot, name: str) -> str:
     """Return the private IP at which an Elastic IP's clients could write too early, or ""."""
     address = snapshot.addresses.get(name)
     node = snapshot.arbiter_state.nodes.get(snapshot.identity.instance_id)
-    databases = snapshot.get_replacement(name).writable_databases
+    replacement = snapshot.get_replacement(name)
+    # An operator who starts the database by hand has no start of the resource that would open it.
+    databases = {} if replacement.is_manual else replacement.writable_databases
     if not (databases and address and node) or address.is_overlay_ip:
         return ""
     ip = node.private_ip(address.floating_ip)

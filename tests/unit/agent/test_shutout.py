@@ -36,3 +36,10 @@ def test_each_address_of_each_node_stays_open():
     for node in snapshot.arbiter_state.nodes.values():
         assert ".".join(node.private_ips[0].split(".")[:2]) + ".0.0/16" in sources
         assert set(node.report.public_ips or () if node.report else ()) <= set(sources)
+
+
+def test_address_is_open_while_an_operator_works_by_hand():
+    node = Node("n1").run(20)
+    replacement = Replacement("eip", is_manual=True, writable_databases={"db": set()})
+    node.set_cluster(replacements={"eip": replacement})
+    assert shutout.find_exposed_ip(node.run(11).snapshot, "eip") == ""
