@@ -19,7 +19,9 @@ def add_media_server(cluster):
 def wait_until_ip_is_advertised(cluster):
     def is_advertised():
         node = cluster.client.get_serving_node()
-        text = cluster.run("cat /run/media.advertised || true", node) if node else ""
+        if node not in cluster.machines.powered_nodes:
+            return False
+        text = cluster.machines.shell(node, "cat /run/media.advertised || true")
         return text.strip() == cluster.client.network.address
 
     cluster.wait(is_advertised, "the server advertises the IP")
