@@ -56,7 +56,12 @@ def test_new_or_late_ip_restarts_the_service_once(cluster):
     cluster.wait_until_ready()
     with expect_starts(cluster, 2, gap_seconds=70):
         move_without_ec2(cluster)
+        cluster.run("pcs property set maintenance-mode=true")  # This only postpones the restart.
         cluster.restore_aws()
+        cluster.wait_until_served()
+        cluster.observe(4)
+        cluster.run("pcs resource refresh --force; crm_resource --wait")
+        cluster.run("pcs property set maintenance-mode=false")
         wait_until_ip_is_advertised(cluster)
 
 
