@@ -78,7 +78,7 @@ def test_deb_and_rpm_contain_same_files(packages: Packages) -> None:
     } == set()
     assert {name: deb[name] for name in deb.keys() & rpm.keys()}.items() <= rpm.items()
     assert EXPECTED_MODES.items() <= deb.items()
-    assert {Path(name).suffix for name in deb} == {"", ".pyz", ".conf", ".service", ".gz"}
+    assert {Path(name).suffix for name in deb} == {"", ".pyz", ".conf", ".path", ".service", ".gz"}
 
 
 def test_zipapp_contains_every_module_and_no_bytecode(packages: Packages, tmp_path: Path) -> None:

@@ -10,21 +10,24 @@ from eip_agent.cluster import Cluster, ClusterError, Mode, Replacement, Service
 from eip_agent.pacemaker import databases, own_agents, runner
 from eip_agent.pacemaker.cib import Configuration, find_probed, get_property
 from eip_agent.pacemaker.required_settings import MARKER_NAME
+from eip_agent.pacemaker.services import ClusterView
 
 _STATE_FILE = "/run/Dummy-{}.state"
 
 
 def read_replacements(
-    configuration: Configuration, cluster: Cluster, previous: Cluster
+    view: ClusterView, cluster: Cluster, previous: Cluster
 ) -> dict[str, Replacement]:
     """Return the value of `Cluster.replacements`. `previous` is the last poll."""
     path = f"configuration/resources//primitive[@provider='{own_agents.PROVIDER}']"
+    configuration = view.configuration
     primitives, found = configuration.cib.findall(path), {}
     for name, service in cluster.services.items():
         if (primitive := _find_primitive(primitives, cluster, name)) is None:
             continue
         resource, last = primitive.attrib["id"], previous.replacements.get(name, Replacement())
-        if service.mode is Mode.UNMANAGED:
+        # A service that is both disabled and unmanaged has the mode of the former.
+        if service.mode is Mode.UNMANAGED or resource in view.status.unmanaged:
             is_manual = not get_property(configuration.cib, MARKER_NAME)
         else:  # The probes of a refresh can outlast maintenance mode.
             is_manual = last.is_manual and _awaits_probe(configuration, resource, cluster.node_name)
