@@ -132,3 +132,12 @@ def test_arbiter_makes_no_call_while_another_resource_agent_moves_the_ip(kind: s
         assert world.find_serving_node() is world.nodes[1]
         assert world.observer.moves["web"] == 1
         assert Check.CALL_HAS_GRANT not in world.verdicts.evaluated
+
+
+@pytest.mark.slow
+def test_node_that_is_still_a_member_causes_no_confirmed_down() -> None:
+    """Its agent hangs just as its link fails, and Corosync needs 30 s to drop it."""
+    faults = Fault("frozen_agent", 12, 110), Fault("partition", 15, 110, node=1)
+    for seed in range(1, 4):  # The reconciler must run before the membership changes.
+        plan = Plan(seed, (faults,), options=Options(token_seconds=30.0))
+        assert Check.NO_FALSE_DOWN not in {each.check for each in run(plan).violations}
