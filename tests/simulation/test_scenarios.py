@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from tests.simulation.checks import Check
-from tests.simulation.episodes import run_episode, run_scenario
+from tests.simulation.episodes import run, run_episode, run_scenario
 from tests.simulation.faults import Fault
 from tests.simulation.model.pacemaker import Options
 from tests.simulation.plans import OUTAGE_SECONDS, Plan
@@ -138,6 +138,5 @@ def test_arbiter_makes_no_call_while_another_resource_agent_moves_the_ip(kind: s
 def test_node_that_is_still_a_member_causes_no_confirmed_down() -> None:
     """Its agent hangs just as its link fails, and Corosync needs 30 s to drop it."""
     faults = Fault("frozen_agent", 12, 110), Fault("partition", 15, 110, node=1)
-    for seed in range(1, 4):  # The reconciler must run before the membership changes.
-        plan = Plan(seed, (faults,), options=Options(token_seconds=30.0))
-        assert Check.NO_FALSE_DOWN not in {each.check for each in run(plan).violations}
+    plan = Plan(episodes=(faults,), options=Options(token_seconds=30.0))
+    assert not run(plan).violations
