@@ -18,6 +18,8 @@ from typing import Any
 import click
 from eip_contract import durations, pasted
 
+from eip_arbiter_cli.errors import CommandError, ExitCode
+
 _TIME_WITHOUT_ZONE = re.compile(
     r"(?P<date>[0-9]{4}-[0-9-]{5})?[ T]?(?:(?P<hour>[0-9]{1,2})(?P<rest>:[0-9:]+))?"
 )
@@ -78,14 +80,14 @@ class Seconds(click.IntRange):
         return super().convert(_parse_seconds(value) if has_unit else value, param, ctx)
 
 
-def parse_minutes(_context: click.Context, _parameter: click.Parameter, value: Any) -> int | None:
+def parse_minutes(context: click.Context, _parameter: click.Parameter, value: Any) -> int | None:
     """Return the duration of a silence in minutes, rounded up."""
-    if value is None:
+    if value is None or context.resilient_parsing:
         return None
     minutes = math.ceil(_parse_seconds(value) / 60)
     if not 1 <= minutes <= durations.MAX_SILENCE_DAYS * 24 * 60:
         limit = f"from 1 minute to {durations.MAX_SILENCE_DAYS} days"
-        raise click.BadParameter(f"a silence can last {limit}, but not {value!r}.")
+        raise CommandError(f"A silence can last {limit}, but not {value!r}.", ExitCode.REFUSED)
     return minutes
 
 

@@ -129,4 +129,4 @@ def test_option_is_no_value(run, command):
 
 def test_long_silence_is_refused_in_the_users_terms(run):
     result = run("silence", "web", "--for", "91d")
-    assert (result.status, "to 90 days, but not '91d'" in result.err) == (ExitCode.USAGE, True)
+    assert (result.status, "to 90 days, but not '91d'" in result.err) == (ExitCode.REFUSED, True)
