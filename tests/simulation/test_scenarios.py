@@ -10,7 +10,7 @@ from tests.simulation.checks import Check
 from tests.simulation.episodes import run, run_episode, run_scenario
 from tests.simulation.faults import Fault
 from tests.simulation.model.pacemaker import Options
-from tests.simulation.plans import OUTAGE_SECONDS, Plan
+from tests.simulation.plans import OUTAGE_SECONDS, Plan, make_plan
 from tests.simulation.world import open_world
 from tools.lab.limits import Limit
 
@@ -140,3 +140,9 @@ def test_node_that_is_still_a_member_causes_no_confirmed_down() -> None:
     faults = Fault("frozen_agent", 12, 110), Fault("partition", 15, 110, node=1)
     plan = Plan(episodes=(faults,), options=Options(token_seconds=30.0))
     assert not run(plan).violations
+
+
+@pytest.mark.slow
+def test_overlay_ip_whose_move_got_no_response_causes_no_confirmed_down() -> None:
+    """The routes have changed, the old node is stopping, and EC2 throttles each lookup."""
+    assert not run(make_plan(23000655)).violations
