@@ -146,3 +146,9 @@ def test_node_that_is_still_a_member_causes_no_confirmed_down() -> None:
 def test_overlay_ip_whose_move_got_no_response_causes_no_confirmed_down() -> None:
     """The routes have changed, the old node is stopping, and EC2 throttles each lookup."""
     assert not run(make_plan(23000655)).violations
+
+
+@pytest.mark.slow
+def test_move_by_hand_to_the_other_side_of_a_split_brain_causes_no_down() -> None:
+    """The reconciler finds the overlay IP there before that node has reported again."""
+    assert not run(make_plan(23001082)).violations
