@@ -68,7 +68,7 @@ def test_service_keeps_running_if_the_targets_interface_has_another_name(cluster
     migrate(cluster)
     active, standby = cluster.active, cluster.standby
     rename_interface(cluster, standby, AWS_INTERFACE, "enp39s0")
-    assert f"no interface {AWS_INTERFACE}" in cluster.run("! eip-agent doctor", standby)
+    assert "lacks the network interface" in cluster.run("! eip-agent doctor", standby)
     assert cluster.request_move().returncode == 1
     cluster.wait_until_served(active)
     cluster.wait_until_unbanned()
@@ -76,7 +76,7 @@ def test_service_keeps_running_if_the_targets_interface_has_another_name(cluster
     with cluster.expect_no_gap(), expect_no_restart(cluster):  # The advice of doctor.
         set_on_each_node(cluster, "nic", {standby: "enp39s0"})
         cluster.wait_until_ready()
-    assert "no interface" not in cluster.run("eip-agent doctor || true", standby)
+    assert "lacks the network interface" not in cluster.run("eip-agent doctor || true", standby)
     cluster.switch_over()
 
 

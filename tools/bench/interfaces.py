@@ -107,11 +107,11 @@ def measure_interfaces(dimensions: Iterable[str] = (USUAL, *LARGE_SIZES)) -> dic
 
 def _measure_size(folder: Path, dimension: str) -> dict[str, Sample]:
     size = Size() if dimension == USUAL else replace(Size(), **{dimension: LARGE_SIZES[dimension]})
-    with _start_emulator(folder / "aws") as aws:
-        meter, cli = Meter(aws), _build_cli(aws, folder)
+    with start_emulator(folder / "aws") as aws:
+        meter, cli = Meter(aws), build_cli(aws, folder)
         nodes = FakeNodes(aws, folder / "metadata", size)
         installer = folder / "installer"
-        arguments = [*_list_join_arguments(nodes), f"--save={installer}"]
+        arguments = [*list_join_arguments(nodes), f"--save={installer}"]
         # The first run writes the bytecode that an installed CLI has, and starts the API function.
         cli.finish(cli.start(*arguments, "--dry-run"), "join")
         meter.run("eip-arbiter join", cli, "operator", arguments)
@@ -137,7 +137,7 @@ def _measure_size(folder: Path, dimension: str) -> dict[str, Sample]:
 
 
 @contextmanager
-def _start_emulator(folder: Path) -> Iterator[AwsEmulator]:
+def start_emulator(folder: Path) -> Iterator[AwsEmulator]:
     """Deploy the stack, and make even a boto3 client without arguments call only the emulator."""
     emulator = AwsEmulator(
         ROOT / "template.yaml",
@@ -161,7 +161,8 @@ def _build_variables(aws: AwsEmulator, principal: str) -> dict[str, str]:
     }
 
 
-def _build_cli(aws: AwsEmulator, folder: Path) -> Program:
+def build_cli(aws: AwsEmulator, folder: Path) -> Program:
+    """Return the CLI with an operator's credentials."""
     environment = {
         **_build_variables(aws, "operator"),
         "HOME": str(folder),
@@ -172,7 +173,8 @@ def _build_cli(aws: AwsEmulator, folder: Path) -> Program:
     return Program(folder / "cli", ["-P"], "eip_arbiter_cli.__main__", path, environment)
 
 
-def _list_join_arguments(nodes: FakeNodes) -> list[str]:
+def list_join_arguments(nodes: FakeNodes) -> list[str]:
+    """Return the command line that adds the measured cluster."""
     ips = {name: address.public_ip for name, address in nodes.world.addresses.items()}
     arguments = ["join", CLUSTER_ID, "--yes", "--fallback"]
     for resource, ip in (ips | {"vip": OVERLAY_IP}).items():

@@ -88,6 +88,10 @@ class ClientNetwork:
         """Translate the Elastic IP to the node's private IP, as an internet gateway does."""
         instance = self._environment.world.nodes.get(node)
         private_ip = instance.private_ip if instance else cluster.address(node)
+        # The operating system configures the private IPs of the other Elastic IPs.
+        has_others = instance and len(self._environment.world.addresses) > 1
+        for each in instance.private_ips if has_others else ():
+            cluster.shell(node, f"ip address replace {each}/32 dev lo")
         cluster.shell(
             node,
             f"ip address replace {private_ip}/32 dev lo\n"

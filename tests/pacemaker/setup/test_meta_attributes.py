@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from tests.pacemaker.setup.test_setup import WEB, cluster, group  # noqa: F401
+from tests.pacemaker.setup.test_setup import AWSEIP, WEB, cluster, group  # noqa: F401
 from tests.support.agent.setup_cluster import (
     IP,
     build_primitive,
@@ -43,3 +43,12 @@ def test_pcs_enables_what_crmsh_has_stopped(cluster, shell, name):
     assert cluster.run_setup() == 0
     shell(f"crm resource stop {name} && pcs -f {cluster.path} resource enable {name}")
     assert cluster.read().findall(".//nvpair[@value='Stopped']") == []
+
+
+def test_accepted_finding_adds_no_second_set_and_ends_with_leaving(cluster):
+    cluster.start(AWSEIP)
+    assert cluster.run_setup() == 0
+    (pairs,) = cluster.read().iterfind(".//primitive/meta_attributes")
+    assert "eip-agent-accept-no-application" in [pair.get("name") for pair in pairs]
+    assert cluster.run_setup(leave=True) == 0
+    assert cluster.read().findall(".//primitive/meta_attributes") == []

@@ -7,7 +7,7 @@ import xml.etree.ElementTree as ET
 import pytest
 from eip_agent.config import Settings
 from eip_agent.finding import Level
-from eip_agent.pacemaker import manager, replacement_checks
+from eip_agent.pacemaker import doctor_checks, manager, replacement_checks
 from eip_agent.pacemaker.setup.parameters import read_parameters
 
 from tests.pacemaker.setup.test_setup import (
@@ -57,7 +57,10 @@ def choose(cluster, n1="", n2=""):
 def run_doctor(cluster):
     view, settings = manager.read_view(), Settings(cluster_id="web", resources=cluster.resources)
     state = view.build_cluster(cluster.node, cluster.resources)
-    return list(replacement_checks.run_checks(view, state, settings))
+    return [
+        *replacement_checks.run_checks(view, state, settings),
+        *(x for x in doctor_checks.check_databases(view, state, {}, ()) if x.check == "Database"),
+    ]
 
 
 @pytest.mark.parametrize(

@@ -10,6 +10,7 @@ through the reader that a caller passes in.
 - `availability` determines whether the service is served. It uses `serving`, which shows where the
   service runs, and `outages`, which finds the interruptions.
 - `readiness` determines whether a standby node could take over.
+- `findings` turns the risks that the nodes have found into facts.
 - `membership` compares the members in Corosync with the nodes that the arbiter knows.
 - `survivors` combines the nodes' checks of quorum and fencing for `readiness`.
 - `fallback_status` determines whether the nodes could move the IP without the arbiter.

@@ -47,7 +47,9 @@ def plan_replacements(
                 plan.warnings.append(f"{later[0]} can {problem}")
             else:
                 wait_file = verdict_files.get_path(run_dir, followed[name])
-        if is_current(old, wait_file):
+        # After a rename, the resource agent finds its file without the parameter's help.
+        others = {verdict_files.get_path(run_dir, x) for x in cluster.services} - {wait_file}
+        if is_current(old, wait_file, others):
             continue
         # After a swap, Pacemaker would not find the copy of a clone running.
         if view.configuration.is_cloned(name):

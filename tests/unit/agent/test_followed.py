@@ -1,11 +1,11 @@
-"""An agent stops following the resource of a removed IP, without new settings."""
+"""An agent follows a renamed resource, and not that of a removed IP, without new settings."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 from pathlib import Path
 
-from eip_agent import removed_resources, verdict_files
+from eip_agent import followed, verdict_files
 from eip_agent.config import Settings
 from eip_agent.pacemaker.manager import _has_stopped_here
 from eip_agent.recovery import Recovery, update_recoveries
@@ -58,17 +58,43 @@ def test_last_configured_resource_is_never_ignored() -> None:
 
 def test_saved_names_apply_only_to_the_same_cluster_and_stack(tmp_path: Path) -> None:
     settings = Settings("web", table="state", resources=("eip", "eip2"), state_dir=str(tmp_path))
-    removed_resources.save(settings, ())
+    followed.save(settings, followed.Edits())
     assert list(tmp_path.iterdir()) == []
-    removed_resources.save(settings, ("eip2",))
-    assert removed_resources.exclude(settings).resources == ("eip",)
+    followed.save(settings, followed.Edits(("eip2",)))
+    assert followed.apply_saved(settings).resources == ("eip",)
     for other in (replace(settings, cluster_id="db"), replace(settings, table="other")):
-        assert removed_resources.exclude(other) == other
-    removed_resources.save(settings, ())
-    assert removed_resources.exclude(settings) == settings
+        assert followed.apply_saved(other) == other
+    followed.save(settings, followed.Edits())
+    assert followed.apply_saved(settings) == settings
 
 
 def test_no_start_waits_for_a_removed_ip(tmp_path: Path) -> None:
     verdict_files.write(str(tmp_path), dict.fromkeys(("eip", "eip2"), "wait 1\n"))
     verdict_files.write(str(tmp_path), {"eip": "wait 1\n"})
     assert [path.name for path in tmp_path.iterdir()] == ["wait-eip"]
+
+
+def rename(node: Node, old: str, new: str, **renamed: str) -> None:
+    address = replace(node.arbiter_state.addresses[old], resource=new)
+    node.set_arbiter_state(addresses={new: address}, renamed_resources=renamed)
+
+
+def test_renamed_resource_is_followed_through_several_changes_and_back() -> None:
+    node = Node().run(10)
+    for old, new, renamed in (
+        ("eip", "typo", {"eip": "typo"}),
+        ("typo", "right", {"eip": "right", "typo": "right"}),
+        ("right", "eip", {"typo": "eip", "right": "eip"}),
+    ):
+        rename(node, old, new, **renamed)
+        assert list(node.run(10).report.resources) == [new]
+
+
+def test_new_name_outlasts_an_emptied_table_and_a_restart(tmp_path: Path) -> None:
+    node = Node().run(10)
+    rename(node, "eip", "public-ip", eip="public-ip")
+    node.run(10).set_arbiter_state(renamed_resources={}, table_id="another")
+    assert list(node.run(10).report.resources) == ["public-ip"]
+    settings = Settings("web", table="state", state_dir=str(tmp_path))
+    followed.save(settings, node.snapshot.edits)
+    assert followed.apply_saved(settings).resources == ("public-ip",)
