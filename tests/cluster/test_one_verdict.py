@@ -17,6 +17,7 @@ from tests.cluster.harness.procedures import (
 )
 from tests.cluster.harness.scenario import scenario
 from tests.cluster.harness.verdicts import expect_risk, follow_acceptance, list_failures
+from tests.cluster.test_change_private_ips import add_second_ip
 from tools.lab.deployment import CLUSTER_ID
 
 FAILURES = {
@@ -152,7 +153,7 @@ def test_writable_database_on_nodes_without_nft(cluster):
         follow_acceptance(cluster, cluster.active)
         attribute = "eip-agent-accept-writable-database"
         with expect_risk(cluster, cluster.active, "Database", "accepts writes"):
-            cluster.run(f"crm_resource --resource redis --meta --delete-parameter {attribute}")
+            cluster.run(f"crm_resource -r {cluster.service.top_resource} --meta -d {attribute}")
         cluster.run("eip-agent setup --yes --allow-dummy", cluster.active)
         assert cluster.read_status()["state"] == "ok"
     leave(cluster)
@@ -178,12 +179,15 @@ def test_node_without_the_interface_is_not_ready(cluster):
     cluster.wait_until_ready()
 
 
-@scenario("two-ips", downtime_seconds=90, moves=1, restarts=1)
+@scenario("web", migrates_from="awseip", downtime_seconds=90, moves=1, restarts=1)
 def test_service_that_keeps_a_replaced_ip_is_at_risk_until_its_restart(cluster):
+    migrate(cluster)
+    add_second_ip(cluster)
     old, new = cluster.client.network.address, allocate_ip(cluster)
     with expect_risk(cluster, cluster.active, "Resource", "has started without its current IP"):
         options = f"--address={new.public_ip}", f"--replace={old}", "--yes"
-        assert cluster.run_cli("join", CLUSTER_ID, *options).returncode == 0
+        result = cluster.run_cli("join", CLUSTER_ID, *options)
+        assert result.returncode == 0
         follow_new_ip(cluster, new)
     (failure,) = list_failures(cluster, cluster.active)
     cluster.run(re.findall("`(.*)`", failure["remediation"])[0])

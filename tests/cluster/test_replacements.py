@@ -69,7 +69,7 @@ def test_service_keeps_running_if_the_targets_interface_has_another_name(cluster
     active, standby = cluster.active, cluster.standby
     rename_interface(cluster, standby, AWS_INTERFACE, "enp39s0")
     assert "lacks the network interface" in cluster.run("! eip-agent doctor", standby)
-    assert cluster.request_move().returncode == 1
+    assert cluster.request_move("--force", command="failover").returncode == 1
     cluster.wait_until_served(active)
     cluster.wait_until_unbanned()
 

@@ -16,12 +16,22 @@ from pathlib import Path
 from typing import Any
 
 from tests.cluster.harness.variants import VARIANTS, find_missing_packages
-from tools.bench import RESULTS_FILE, cold_start, interfaces, large, page, scale, scenarios, store
+from tools.bench import (
+    RESULTS_FILE,
+    cold_start,
+    fleet,
+    interfaces,
+    large,
+    page,
+    scale,
+    scenarios,
+    store,
+)
 from tools.bench.downtime_tables import CASES, SERVICES, SOLUTIONS
 from tools.lab.cluster import sandbox
 
 _CLUSTER_BENCHMARKS = ("large", *SERVICES, "agent")
-BENCHMARKS = ("cold-start", "scale", "interfaces", *_CLUSTER_BENCHMARKS)
+BENCHMARKS = ("cold-start", "scale", "fleet", "interfaces", *_CLUSTER_BENCHMARKS)
 _DOWNTIME_RUNS = 5
 _COLD_START_RUNS = 41
 """Many runs are needed, because the noise is as large as the difference between the programs."""
@@ -45,6 +55,8 @@ def run_and_save(name: str, args: argparse.Namespace, file: Path) -> bool:
     try:
         if name == "cold-start":
             store.save(file, name, cold_start.measure_cold_start(args.runs or _COLD_START_RUNS))
+        elif name == "fleet":
+            store.save(file, name, fleet.measure_fleet())
         elif name == "interfaces":
             store.save(file, name, interfaces.measure_interfaces())
         else:

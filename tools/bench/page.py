@@ -10,7 +10,7 @@ from typing import Any
 
 from tests import ROOT
 from tests.cluster.harness.variants import EC2_SECONDS
-from tools.bench import downtime_tables, interfaces, large
+from tools.bench import downtime_tables, fleet, interfaces, large
 from tools.bench.downtime_tables import SERVICES, TIE_SECONDS
 from tools.bench.tables import render_table
 from tools.lab.emulator.assumptions import PUBLISHED
@@ -64,6 +64,8 @@ calls of a check in which nothing has changed.
 For prices, see [Cost](../deploy.md#cost).
 
 {scale}
+
+{fleet}
 
 {interfaces}
 """
@@ -187,6 +189,8 @@ def render_result(name: str, results: Mapping[str, Any]) -> str:
         table = _render_cold_start(**result["data"])
     elif name == "scale":
         table = _render_scale(**result["data"])
+    elif name == "fleet":
+        table = fleet.render(result["data"])
     elif name == "interfaces":
         table = interfaces.render(result["data"])
     elif name == "large":

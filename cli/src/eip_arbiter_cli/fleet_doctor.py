@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor, as_completed
+from typing import Any
 
 from eip_contract.responses import DoctorResponse, ListResponse
 from rich.progress import track
@@ -16,16 +17,21 @@ _PARALLEL_CLUSTERS = 8
 """A new account can run only ten Lambda functions at once, and a failover needs one of them."""
 
 
-def check_cluster(context: Context, cluster: str) -> DoctorResponse:
+def check_cluster(
+    context: Context, cluster: str, described: dict[str, list[Any]]
+) -> DoctorResponse:
     """Run the arbiter's checks and the network checks for one cluster."""
-    return add_network_checks(context, context.control_plane.send("doctor", cluster=cluster))
+    return add_network_checks(
+        context, context.control_plane.send("doctor", cluster=cluster), described
+    )
 
 
 def check_fleet(context: Context, fleet: ListResponse) -> FleetResult:
     """Check each cluster of a `list` response. One that cannot be checked has not passed."""
     names = sorted(each["cluster"] for each in fleet["clusters"])
     console, pool = create_console(stderr=True), ThreadPoolExecutor(_PARALLEL_CLUSTERS)
-    futures = {name: pool.submit(check_cluster, context, name) for name in names}
+    described = dict[str, list[Any]]()
+    futures = {name: pool.submit(check_cluster, context, name, described) for name in names}
     try:
         for _ in track(
             as_completed(futures.values()),

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from tests.pacemaker.setup.test_setup import AWSEIP, WEB, cluster, group  # noqa: F401
+from tests.pacemaker.setup.test_setup import EIP, WEB, cluster, group  # noqa: F401
 from tests.support.agent.setup_cluster import (
     IP,
     build_primitive,
@@ -46,7 +46,7 @@ def test_pcs_enables_what_crmsh_has_stopped(cluster, shell, name):
 
 
 def test_accepted_finding_adds_no_second_set_and_ends_with_leaving(cluster):
-    cluster.start(AWSEIP)
+    cluster.start(EIP)
     assert cluster.run_setup() == 0
     (pairs,) = cluster.read().iterfind(".//primitive/meta_attributes")
     assert "eip-agent-accept-no-application" in [pair.get("name") for pair in pairs]
