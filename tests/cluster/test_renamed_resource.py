@@ -4,6 +4,7 @@ import shlex
 
 from tests.cluster.harness.procedures import (
     Procedure,
+    allocate_ip,
     expect_no_restart,
     leave,
     lose_power,
@@ -90,3 +91,27 @@ def test_ungrouping_is_repaired_during_an_outage(cluster):
             assert not cluster.run_cli("join", CLUSTER_ID, f"--resource={name}", "--yes").returncode
             assert cluster.read_status()["state"] == "ok"
     lose_power(cluster)
+
+
+@scenario("web", migrates_from="awseip", downtime_seconds=20, moves=1, restarts=2)
+def test_awkward_renames_neither_wait_nor_restart(cluster):
+    migrate(cluster)
+    cluster.set_standby_mode(cluster.standby, "on")
+    rename_followed_resource(cluster)
+    cluster.wait(lambda: "no resource named" in str(cluster.read_status()), "the rename is seen")
+    result = cluster.run_cli("join", CLUSTER_ID, f"--resource={NEW_NAME}", "--yes")
+    assert (result.returncode, "is in standby mode" in result.stdout) == (0, True)
+    cluster.set_standby_mode(cluster.standby, "off")
+
+    other = f"--address={allocate_ip(cluster).public_ip}"
+    result = cluster.run_cli("join", CLUSTER_ID, other, "--resource=eip", "--yes")
+    assert "has followed eip before" in result.stderr
+    assert "tag the" not in result.stdout
+
+    # The replacement starts before nginx, so it must not wait for an IP that follows nginx.
+    cluster.wait_until_ready()
+    assert not cluster.run_cli("join", CLUSTER_ID, "--resource=nginx", "--yes").returncode
+    cluster.followed_resource = "nginx"
+    cluster.switch_over()
+    cluster.wait_until_ready()
+    leave(cluster)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import re
 import shutil
 import tempfile
 import threading
@@ -12,6 +13,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+from eip_contract.history import OMISSION, HistoryEntry
 from selenium.common.exceptions import StaleElementReferenceException
 from selenium.webdriver.common.action_chains import ActionChains
 from selenium.webdriver.common.by import By
@@ -20,10 +22,14 @@ from selenium.webdriver.support.wait import WebDriverWait
 
 from tests.support.chromium import chromium
 from tests.support.fake_fleet import (
+    NOW,
+    active_node,
+    build_cluster,
     build_dashboard,
     build_fleet,
     build_fleet_after_failover,
     build_split_brain,
+    standby_node,
 )
 from tests.support.prerequisites import require
 from tests.support.recording_cluster import RecordingCluster
@@ -268,6 +274,66 @@ def test_link_works_by_keyboard_keeps_the_theme_and_offers_no_overview(page, ser
     assert page.run("return getComputedStyle(document.body).backgroundColor") == "rgb(15, 27, 42)"
 
 
+def read_entry_numbers(page):
+    return [int(each) for each in re.findall(r"entry (\d+)", page.text)]
+
+
+def test_history_turns_one_page_for_a_double_click_and_turns_back(page, server, dashboard):
+    entries = tuple(
+        HistoryEntry("web", n, "*", 0, NOW - 1000 * n, "update", f"entry {n}", {}, "silence")
+        for n in range(45)
+    )
+    dashboard.fleet = build_fleet(build_cluster("web"), lines={"web": entries})
+    page.browser.get(server.url)
+    for label, first in (("Older entries →", 10), ("Older entries →", 20), ("← Newer entries", 10)):
+        page.press(label)
+        page.wait(lambda first=first: read_entry_numbers(page) == [*range(first, first + 10)])
+        # This is the second half of a double click, on a page that has loaded in between.
+        click = "arguments[0].dispatchEvent(new MouseEvent('click', arguments[1]))"
+        page.run(
+            "window.submits = 0; document.onsubmit = () => void submits++;" + click,
+            page.find_button(label),
+            {"detail": 2, "bubbles": True, "cancelable": True},
+        )
+        assert page.run("return submits") == 0
+    page.press("← Newer entries")
+    page.wait(lambda: read_entry_numbers(page) == [*range(10)])
+    assert "Newer entries" not in page.text
+
+
+@pytest.mark.parametrize("troubled", ["api", "db", "web"])
+def test_fleet_keeps_focus_and_selection_when_its_order_changes(page, server, dashboard, troubled):
+    clusters = {name: build_cluster(name) for name in ("api", "db", "web")}
+    dashboard.fleet = healthy = build_fleet(*clusters.values())
+    page.browser.get(server.url)
+    page.run(
+        "arguments[0].focus();"
+        "getSelection().selectAllChildren(arguments[1].closest('tr').cells[2])",
+        *map(page.find_button, ("web", "db")),
+    )
+    read_view = "return [getSelection().toString().trim(), document.activeElement.textContent]"
+    expected = [clusters["db"].state.addresses["eip"].ip, "web"]
+    assert page.run(read_view) == expected
+    dashboard.fleet = build_fleet(*(clusters | {troubled: build_split_brain(troubled)}).values())
+    page.wait_for("split-brain")
+    assert page.run(read_view) == expected
+    assert page.run("return document.querySelector('.clusters button').textContent") == troubled
+    dashboard.fleet = healthy
+    page.wait(lambda: "split-brain" not in page.text)
+    assert page.run(read_view) == expected
+
+
+def test_outage_begins_with_the_last_report_of_service(page, server, dashboard):
+    """The node has reported 57 s ago, but its peer has seen it serve until 2 s ago."""
+    failed = {"could_run": False, "failed_resource": "nginx"}
+    steps = {"served": 600_000, "lost": 1_000, "broken": 2_000}
+    peer = standby_node(suspects={"n1": 1_000}, members=("n2",), seen_ms_ago=steps, **failed)
+    dashboard.fleet = build_fleet(build_cluster("web", active_node(ago_ms=57_000), peer))
+    page.browser.get(server.url)
+    page.wait_for("DOWN")
+    assert re.search(r"own for [123] s", page.text), page.text
+
+
 def test_fallback_moves_the_ip_after_the_arbiter_is_taken_down(browser, deployment, capfd):
     page = Page(browser)
     demo, aws = Demo(deployment), deployment.aws
@@ -292,6 +358,15 @@ def test_fallback_moves_the_ip_after_the_arbiter_is_taken_down(browser, deployme
         assert movers == [deployment.world.nodes[demo.standby].principal]
         page.press("Restore the arbiter")
         page.wait_for(f"Faults: {demo.active} is powered off.", "Active node")
-        page.wait(lambda: "fallback" in page.text.partition("Recent history")[2])
+
+        def is_recorded():
+            summary, _, history = page.text.partition("Recent history")
+            # The dead node's last reports arrive only now, and must not make it look alive.
+            assert not ("is ok" in summary and f"on {demo.standby}" in summary)
+            return "fallback" in history and "Interrupted for" in history
+
+        page.wait(is_recorded)
+        assert page.text.count(OMISSION) == 1
+        assert "takeover" not in page.text
         browser.get("about:blank")
     assert "Traceback" not in capfd.readouterr().err

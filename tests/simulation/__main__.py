@@ -90,6 +90,8 @@ def summarize(results: list[Result]) -> Iterator[str]:
     yield f"grants by reason: {_format_counts(grants)}"
     evaluated = {check.name.lower(): sum(check in r.evaluated for r in results) for check in Check}
     yield f"runs in which each check could have failed: {_format_counts(evaluated)}"
+    gaps = sum((result.gaps for result in results), Counter[bool]())
+    yield f"clients' gaps with a length in the history: {gaps[True]} of {gaps.total()}"
     failed = sum(bool(result.violations) for result in results)
     yield f"violations: {failed} of {len(results)} runs"
 

@@ -26,8 +26,9 @@ def list_findings(snapshot: Snapshot) -> list[NodeFinding]:
     for name, replacement in snapshot.cluster.replacements.items():
         if keeps_other_ip(snapshot, name):
             found.append(NodeFinding(FindingCode.OTHER_IP, replacement.resource))
+    is_missing = any(each.error for each in snapshot.cluster.services.values())
     for task, error in snapshot.errors.items():
-        has_own_field = task is Task.FALLBACK
+        has_own_field = task is Task.FALLBACK or (task is Task.SCHEDULER and is_missing)
         is_failing = error and snapshot.get_age(Condition.FAILING, task) >= FAILING_SECONDS
         if is_failing and not has_own_field:
             found.append(NodeFinding(FindingCode.FAILING_TASK, task.value))

@@ -118,10 +118,10 @@ def test_list_applies_the_zone_before_the_limit_and_refuses_a_typo(run_list: Run
     assert run_list(fleet, "--zone", "eu-central-1") == (ExitCode.REFUSED, [])
 
 
-def test_list_explains_ok_and_shows_the_takeovers(run_list: RunList) -> None:
+def test_list_explains_ok(run_list: RunList) -> None:
     fleet = Fleet(1)
     _, (_, row, legend, _) = run_list(fleet)
-    assert "ok n2: none" in " ".join(row.split())
+    assert row.split()[-2:] == ["ok", "eu-central-1a"]
     assert "no obstacle to a failover is known" in legend
 
 

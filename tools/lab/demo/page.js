@@ -3,7 +3,9 @@
 
 // A node is only ever updated to a node with the same key. Buttons, rows and paragraphs are
 // identified by their first text without its durations, so that they never turn into one another.
+// A row of the fleet begins with its state, so its cluster and its IP identify it instead.
 function getKey(node) {
+  if (node.matches?.(".clusters tr")) return [node.cells[1].textContent, node.cells[2].textContent].join();
   const text = node.matches?.("form, tr, p, h3, .problem")
     ? document.createTreeWalker(node, NodeFilter.SHOW_TEXT).nextNode()?.data ?? ""
     : "";
@@ -23,17 +25,23 @@ function update(node, fresh) {
   if (node.nodeType === Node.TEXT_NODE) return updateText(node, fresh.data);
   for (const name of node.getAttributeNames()) if (!fresh.hasAttribute(name)) node.removeAttribute(name);
   for (const { name, value } of fresh.attributes) node.setAttribute(name, value);
-  const rest = [...node.childNodes];
-  for (const child of [...fresh.childNodes]) {
-    const index = rest.findIndex((each) => getKey(each) === getKey(child));
-    if (index < 0) {
-      node.insertBefore(child, rest[0] ?? null);
-    } else {
-      for (const skipped of rest.splice(0, index)) skipped.remove();
-      update(rest.shift(), child);
-    }
+  const rest = Map.groupBy(node.childNodes, getKey);
+  const pairs = [...fresh.childNodes].map((child) => [rest.get(getKey(child))?.shift(), child]);
+  for (const left of [...rest.values()].flat()) left.remove();
+  for (const [index, [old, child]] of pairs.entries()) {
+    const next = node.childNodes[index] ?? null;
+    if (old !== next) insert(node, old ?? child, next);
+    if (old) update(old, child);
   }
-  for (const left of rest) left.remove();
+}
+
+// Inserts or moves a node. A move would otherwise end the focus and the selection in it.
+function insert(parent, node, next) {
+  const selection = getSelection(), focused = document.activeElement;
+  const ends = [selection.anchorNode, selection.anchorOffset, selection.focusNode, selection.focusOffset];
+  parent.insertBefore(node, next);
+  if (node.contains(focused)) focused.focus({ preventScroll: true });
+  if (node.contains(ends[0]) && node.contains(ends[2])) selection.setBaseAndExtent(...ends);
 }
 
 // Polls for some parts of the page, and returns a function that refreshes them immediately. A
@@ -71,6 +79,8 @@ if (location.protocol !== "file:") {
     ids: ["widget", "theme"], staleIds: ["widget"], getUrl: () => widget.dataset.url,
     intervalMs: 2000, timeoutMs: 10000,
   });
+  // The second half of a double click would hit a link of the next page.
+  widget.addEventListener("click", (event) => event.detail > 1 && event.preventDefault());
   let presses = Promise.resolve();
   document.addEventListener("submit", (event) => {
     event.preventDefault();

@@ -26,7 +26,7 @@ MAX_UNSENT = 20
 class CheckStore(FleetReader, Protocol):
     """Stores the data that the reconciler keeps between runs. Every method raises `StoreError`."""
 
-    def begin_run(self, at_ms: int, until_ms: int) -> bool:
+    def begin_run(self, at_ms: int, until_ms: int, run_id: str) -> bool:
         """Record the start of a run, and exclude other runs until `end_run` or `until_ms`.
 
         Return False, and store nothing, if another run is still in progress.
