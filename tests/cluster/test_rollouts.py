@@ -30,7 +30,7 @@ from tools.lab.deployment import CLUSTER_ID
 pytestmark = pytest.mark.timeout(1800)
 
 RESTORED = "have been restored"
-DAEMON = "node_agent/src/eip_agent/daemon.py"
+DAEMON = "node_agent/src/eip_agent/daemon/main.py"
 FIRST_STATEMENT = "    signal.signal(signal.SIGINT, signal.SIG_DFL)\n"
 
 

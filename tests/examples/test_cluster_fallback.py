@@ -6,7 +6,7 @@ import base64
 from typing import Any
 
 import pytest
-from eip_arbiter_cli.fallback_policy import build_policy, get_policy_name
+from eip_arbiter_cli.provision.fallback_policy import build_policy, get_policy_name
 
 from tests.examples.example_cluster import deploy_example
 from tools.lab.emulator.cloud import AwsEmulator

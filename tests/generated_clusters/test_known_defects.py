@@ -10,7 +10,7 @@ from eip_agent.pacemaker import runner, scheduler
 from eip_agent.pacemaker.cib import Configuration
 from eip_agent.pacemaker.crm_mon import ResourceStatus
 from eip_agent.pacemaker.services import ClusterView
-from eip_agent.pacemaker.setup import merges
+from eip_agent.setup.swap import merges
 
 from tests.generated_clusters.generator import generate
 from tests.generated_clusters.properties import (

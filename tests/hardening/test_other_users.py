@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from eip_agent import status_reader
 from eip_agent.config import Settings
+from eip_agent.ipc import status_reader
 from eip_agent.pacemaker import corosync
 
 from tests.support.agent.fake_node import FakeNode, wait_until

@@ -9,7 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from eip_agent.report import STEADY_SECONDS
+from eip_agent.rules.report import STEADY_SECONDS
 
 from tests.support.agent.fake_node import ROOT, FakeNode
 from tests.support.prerequisites import require

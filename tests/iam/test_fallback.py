@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Any
 
-from eip_arbiter_cli.errors import ExitCode
+from eip_arbiter_cli.client.errors import ExitCode
 from eip_contract.tags import get_tags
 
 from tests.iam.test_service_control_policy import scp

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 from eip_arbiter.api.handler import ACTIONS
-from eip_arbiter_cli import errors
+from eip_arbiter_cli.client import errors
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 
 from tests import ROOT

@@ -11,9 +11,9 @@ from types import SimpleNamespace
 
 import pytest
 from eip_agent.config import SettingsError, build_settings, load_settings
-from eip_arbiter_cli import installer
-from eip_arbiter_cli.config_file import read_config
-from eip_arbiter_cli.errors import CommandError
+from eip_arbiter_cli.client.errors import CommandError
+from eip_arbiter_cli.provision import installer
+from eip_arbiter_cli.terminal.config_file import read_config
 
 from tests import ROOT
 from tests.deploy.releases import COMMITS, export_previous_release

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from eip_agent.arbiter_client import _parse_state
+from eip_agent.aws.arbiter_client import _parse_state
 from eip_agent.aws.http import AwsError
 from eip_arbiter.api.handler import ACTIONS
 from eip_arbiter.api.requests import RefusedError

@@ -13,8 +13,8 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
-from eip_agent.snapshot import Task
-from eip_arbiter_cli import installer
+from eip_agent.rules.snapshot import Task
+from eip_arbiter_cli.provision import installer
 
 from tests import ROOT
 from tests.packages.conftest import Packages

@@ -9,12 +9,12 @@ import tempfile
 from pathlib import Path
 from xml.etree import ElementTree as ET
 
-from eip_agent import verdict_files
 from eip_agent.config import Settings, load_settings
-from eip_agent.fallback import reduce_state
-from eip_agent.pacemaker.setup import definitions, edits
-from eip_agent.snapshot import SavedState
-from eip_agent.storage import FileStorage
+from eip_agent.daemon.storage import FileStorage
+from eip_agent.ipc import verdict_files
+from eip_agent.rules.fallback import reduce_state
+from eip_agent.rules.snapshot import SavedState
+from eip_agent.setup.swap import definitions, edits
 from eip_contract.state_item import decode_state
 
 from tests import ROOT

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import runpy
 
-from eip_agent import fallback
+from eip_agent.rules import fallback
 from eip_arbiter.api.failover import REQUEST_TIMEOUT_MS
 from eip_arbiter.decision.failover_requests import SWITCHOVER_MS
 from eip_arbiter.decision.policy import Policy

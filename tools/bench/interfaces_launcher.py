@@ -56,7 +56,7 @@ def main() -> None:
     elif module.startswith("eip_arbiter_cli"):
         time.sleep = sleep  # type: ignore[assignment]
     elif sys.argv[1] == "setup":
-        from eip_agent.pacemaker.setup import command  # noqa: PLC0415 - only `setup` imports it
+        from eip_agent.setup import command  # noqa: PLC0415 - only `setup` imports it
 
         command.LOCK_PATH = f"{result_file}.lock"
     try:

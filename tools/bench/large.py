@@ -15,7 +15,7 @@ from unittest import mock
 import boto3
 from botocore.config import Config
 from eip_agent.pacemaker import manager
-from eip_agent.snapshot import Task
+from eip_agent.rules.snapshot import Task
 from eip_arbiter.aws import clients, routes
 from eip_contract.address import OverlayIp
 from eip_contract.state import Node

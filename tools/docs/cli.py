@@ -16,8 +16,8 @@ from collections.abc import Iterable, Iterator
 
 import click
 from eip_agent.__main__ import build_parser
+from eip_arbiter_cli.client.errors import EXIT_CODE_DESCRIPTIONS
 from eip_arbiter_cli.commands import cli
-from eip_arbiter_cli.errors import EXIT_CODE_DESCRIPTIONS
 
 from tools.docs import ROOT
 from tools.docs.markdown import Row, fill_template, format_names, format_table

@@ -8,10 +8,10 @@ import sys
 
 import click
 
+from eip_arbiter_cli.client.debug_log import logger
+from eip_arbiter_cli.client.errors import CommandError, ExitCode
 from eip_arbiter_cli.commands import cli
-from eip_arbiter_cli.debug_log import logger
-from eip_arbiter_cli.errors import CommandError, ExitCode
-from eip_arbiter_cli.options import Context
+from eip_arbiter_cli.terminal.options import Context
 
 
 def _print_json_error(outcome: str, message: str) -> None:

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from types import SimpleNamespace
 
 import pytest
-from eip_agent.arbiter_client import AwsArbiterClient
+from eip_agent.aws.arbiter_client import AwsArbiterClient
 from eip_agent.aws.client import AwsClock, Credentials
 from eip_agent.aws.http import AwsError, HttpConnection
 from eip_agent.aws.imds import Identity

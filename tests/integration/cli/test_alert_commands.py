@@ -9,7 +9,7 @@ from dataclasses import replace
 
 import pytest
 from eip_arbiter.decision.liveness import shutdown_state
-from eip_arbiter_cli.errors import ExitCode
+from eip_arbiter_cli.client.errors import ExitCode
 
 from tests import ROOT
 from tests.integration.cli.test_manual_move import run_aws_cli

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from eip_arbiter_cli.account import Account
-from eip_arbiter_cli.errors import ExitCode
-from eip_arbiter_cli.network import _check_internet_route
+from eip_arbiter_cli.client.errors import ExitCode
+from eip_arbiter_cli.diagnose.network import _check_internet_route
+from eip_arbiter_cli.provision.account import Account
 
 from tests.integration.cli.test_commands import make_healthy
 from tests.integration.cli.test_onboarding import VIP, ec2, fake_installer, join_args, reset_setup  # noqa: F401

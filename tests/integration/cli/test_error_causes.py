@@ -6,7 +6,7 @@ import socket
 from pathlib import Path
 
 import pytest
-from eip_arbiter_cli.errors import ExitCode
+from eip_arbiter_cli.client.errors import ExitCode
 
 from tests.integration.cli.test_onboarding import fake_installer, join_args, web
 from tests.support.cli_fixtures import Run
@@ -91,7 +91,7 @@ def test_denied_default_stack_leads_to_the_option_that_works(
     run: Run, aws: AwsEmulator, shell: pytest.MonkeyPatch
 ) -> None:
     """The stack's policies deny DescribeStacks for any other name."""
-    shell.setattr("eip_arbiter_cli.client.DEFAULT_STACK", "another")
+    shell.setattr("eip_arbiter_cli.client.control_plane.DEFAULT_STACK", "another")
     fault = aws.faults.set("error", operation="DescribeStacks", code="AccessDenied", status=403)
     result = run("list")
     assert result.status == ExitCode.UNREACHABLE

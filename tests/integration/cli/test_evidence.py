@@ -9,8 +9,8 @@ import threading
 
 import pytest
 from botocore.client import BaseClient
-from eip_arbiter_cli import waiting
-from eip_arbiter_cli.errors import ExitCode
+from eip_arbiter_cli.client.errors import ExitCode
+from eip_arbiter_cli.provision import waiting
 
 from tests.integration.cli.test_change_ips import (  # noqa: F401
     following,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 import pytest
-from eip_arbiter_cli.errors import ExitCode
+from eip_arbiter_cli.client.errors import ExitCode
 
 from tests.integration.cli.test_change_ips import check, pair
 from tests.integration.cli.test_fallback import read_policies

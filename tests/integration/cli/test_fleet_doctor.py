@@ -4,8 +4,8 @@ import json
 from dataclasses import replace
 
 import pytest
-from eip_arbiter_cli.client import ControlPlane
-from eip_arbiter_cli.errors import AwsFailureError, ExitCode
+from eip_arbiter_cli.client.control_plane import ControlPlane
+from eip_arbiter_cli.client.errors import AwsFailureError, ExitCode
 from eip_contract.findings import FindingCode, NodeFinding
 
 from tests.integration.test_cost import build_heartbeat, item_bytes

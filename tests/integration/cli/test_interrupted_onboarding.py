@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 from botocore.client import BaseClient
-from eip_arbiter_cli.errors import ExitCode
+from eip_arbiter_cli.client.errors import ExitCode
 
 from tests.integration.cli.test_fallback import expected_policies, read_policies
 from tests.integration.cli.test_membership import join_and_settle

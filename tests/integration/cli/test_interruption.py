@@ -9,9 +9,9 @@ from functools import cache
 from typing import Any
 
 import pytest
-from eip_arbiter_cli import interruption
-from eip_arbiter_cli.client import ControlPlane
-from eip_arbiter_cli.errors import AwsFailureError, ExitCode
+from eip_arbiter_cli.client.control_plane import ControlPlane
+from eip_arbiter_cli.client.errors import AwsFailureError, ExitCode
+from eip_arbiter_cli.move import interruption
 from eip_contract.report import ResourceReport, ResourceState
 
 from tests.integration.cli.test_probe import (  # noqa: F401
@@ -113,7 +113,7 @@ def test_figure_precedes_the_gap_and_what_the_probe_cannot_see(
 def test_figure_is_omitted_while_clients_cannot_connect(
     run: Run, web: Cluster, port: Port, shell: pytest.MonkeyPatch
 ) -> None:
-    shell.setattr("eip_arbiter_cli.probe._RECOVERY_TIMEOUT_SECONDS", 1.0)
+    shell.setattr("eip_arbiter_cli.move.probe._RECOVERY_TIMEOUT_SECONDS", 1.0)
     on_request(shell, lambda: port.refuse(10_000), lambda: move(web), lambda: report_serving(web))
     result = run("switchover", web.id, "--to=n2", "--yes", "--probe=443", "--json")
     assert (result.status, result.response["outcome"]) == (ExitCode.PROBLEMS, "moved")

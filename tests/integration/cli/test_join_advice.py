@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from eip_arbiter_cli.errors import ExitCode
+from eip_arbiter_cli.client.errors import ExitCode
 
 from tests.integration.cli.test_fallback import get_refusal
 from tests.integration.cli.test_onboarding import VIP, ec2, fake_installer, join_args, mixed, web

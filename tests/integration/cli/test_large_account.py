@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 from botocore.exceptions import ClientError
-from eip_arbiter_cli.account import Account
-from eip_arbiter_cli.errors import ExitCode
+from eip_arbiter_cli.client.errors import ExitCode
+from eip_arbiter_cli.provision.account import Account
 
 from tests.integration.cli.test_onboarding import (
     fake_installer,  # noqa: F401

@@ -8,8 +8,8 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_arbiter_cli import installer, waiting
-from eip_arbiter_cli.errors import ExitCode
+from eip_arbiter_cli.client.errors import ExitCode
+from eip_arbiter_cli.provision import installer, waiting
 from eip_contract.report import NodeReport
 from eip_contract.service import ServiceInstance, ServiceReport, ServiceState
 

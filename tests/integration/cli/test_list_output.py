@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 from eip_arbiter.health.checker import ClusterRecord
 from eip_arbiter_cli.__main__ import main
-from eip_arbiter_cli.client import ControlPlane
-from eip_arbiter_cli.errors import ExitCode
+from eip_arbiter_cli.client.control_plane import ControlPlane
+from eip_arbiter_cli.client.errors import ExitCode
 
 from tests.support.builders import NOW, holding, snapshot, standing_by
 from tests.support.fake_region import Region

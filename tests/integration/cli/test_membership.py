@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 from botocore.client import BaseClient
-from eip_arbiter_cli.account import index_interfaces
-from eip_arbiter_cli.errors import ExitCode
+from eip_arbiter_cli.client.errors import ExitCode
+from eip_arbiter_cli.provision.account import index_interfaces
 
 from tests.integration.cli.test_fallback import expected_policies, read_policies
 from tests.integration.cli.test_onboarding import (

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import click
 import pytest
+from eip_arbiter_cli.client.errors import ExitCode
 from eip_arbiter_cli.commands import cli
-from eip_arbiter_cli.errors import ExitCode
-from eip_arbiter_cli.output import format_time
+from eip_arbiter_cli.terminal.output import format_time
 
 from tests.integration.cli.test_change_ips import pair
 from tests.integration.cli.test_commands import make_healthy

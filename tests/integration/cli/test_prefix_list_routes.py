@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 from botocore.client import BaseClient
 from botocore.exceptions import ClientError
-from eip_arbiter_cli.errors import ExitCode
+from eip_arbiter_cli.client.errors import ExitCode
 
 from tests.integration.cli.test_lost_tags import JoinedCluster
 from tests.integration.cli.test_onboarding import (

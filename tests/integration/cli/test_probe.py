@@ -13,10 +13,11 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from eip_arbiter_cli import interruption, moves, probe
-from eip_arbiter_cli.client import ControlPlane
-from eip_arbiter_cli.errors import CommandError, ExitCode
-from eip_arbiter_cli.probe import Probe
+from eip_arbiter_cli.client.control_plane import ControlPlane
+from eip_arbiter_cli.client.errors import CommandError, ExitCode
+from eip_arbiter_cli.move import interruption, probe
+from eip_arbiter_cli.move import request as moves
+from eip_arbiter_cli.move.probe import Probe
 
 from tests.integration.cli.test_commands import make_healthy
 from tests.support.cli_fixtures import CliResult, Run
@@ -166,7 +167,9 @@ def test_nothing_is_requested_unless_the_move_can_be_measured(
 def test_switchover_is_refused_if_the_port_closes_during_the_prompt(
     run: Run, web: Cluster, port: Port, shell: pytest.MonkeyPatch
 ) -> None:
-    shell.setattr("eip_arbiter_cli.options.Context.confirm", lambda *_, **__: port.refuse(100))
+    shell.setattr(
+        "eip_arbiter_cli.terminal.options.Context.confirm", lambda *_, **__: port.refuse(100)
+    )
     assert (switch_over(run, web).status, web.address.decision.request) == (ExitCode.REFUSED, None)
 
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 from eip_arbiter import __version__
-from eip_arbiter_cli.errors import ExitCode
+from eip_arbiter_cli.client.errors import ExitCode
 from eip_contract.report import ResourceReport, ResourceState
 from eip_contract.service import ServiceInstance, ServiceReport, ServiceState
 

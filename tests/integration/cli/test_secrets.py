@@ -6,8 +6,8 @@ import hashlib
 import subprocess
 
 import pytest
-from eip_arbiter_cli import installer
-from eip_arbiter_cli.errors import CommandError, ExitCode
+from eip_arbiter_cli.client.errors import CommandError, ExitCode
+from eip_arbiter_cli.provision import installer
 
 
 def test_error_omits_the_password_of_a_proxy():

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from eip_arbiter_cli.errors import ExitCode
+from eip_arbiter_cli.client.errors import ExitCode
 from eip_contract.report import ResourceReport, ResourceState
 
 

@@ -10,7 +10,7 @@ import shlex
 import subprocess
 
 import pytest
-from eip_arbiter_cli.errors import ExitCode
+from eip_arbiter_cli.client.errors import ExitCode
 
 from tests.integration.cli.test_onboarding import (
     VIP,
@@ -74,7 +74,7 @@ def test_join_refuses_a_shared_vpc_without_a_role_of_its_owner(run, mixed, monke
 
 @pytest.mark.parametrize("is_shared", [False, True])
 def test_remove_ip_untags_only_the_own_tables(run, mixed, monkeypatch, is_shared):
-    monkeypatch.setattr("eip_arbiter_cli.ip_removal._check_agents", lambda *_: None)
+    monkeypatch.setattr("eip_arbiter_cli.remove.ip._check_agents", lambda *_: None)
     assert run(*join_args(mixed)).status == ExitCode.OK
     register_nodes(mixed)
     if is_shared:

@@ -8,8 +8,10 @@ import subprocess
 
 import pytest
 from eip_agent.pacemaker import runner
-from eip_agent.pacemaker.setup import SetupError, ec2_checks, parameters, peers
-from eip_agent.pacemaker.setup.command import EXIT_FAILED, EXIT_OTHER_NODE
+from eip_agent.setup import SetupError
+from eip_agent.setup.command import EXIT_FAILED, EXIT_OTHER_NODE
+from eip_agent.setup.probes import ec2_checks, peers
+from eip_agent.setup.swap import parameters
 
 from tests.pacemaker.setup.test_setup import (
     AWSEIP,

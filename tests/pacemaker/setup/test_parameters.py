@@ -6,9 +6,11 @@ import xml.etree.ElementTree as ET
 
 import pytest
 from eip_agent.config import Settings
+from eip_agent.doctor import pacemaker_checks as doctor_checks
+from eip_agent.doctor import replacement_checks
 from eip_agent.finding import Level
-from eip_agent.pacemaker import doctor_checks, manager, replacement_checks
-from eip_agent.pacemaker.setup.parameters import read_parameters
+from eip_agent.pacemaker import manager
+from eip_agent.setup.swap.parameters import read_parameters
 
 from tests.pacemaker.setup.test_setup import (
     AWSEIP,

@@ -8,8 +8,8 @@ import subprocess
 import pytest
 from eip_agent.pacemaker import runner
 from eip_agent.pacemaker.cib import CHECK_PREFIX, find_probed
-from eip_agent.pacemaker.setup import ec2_checks, peers
-from eip_agent.pacemaker.setup.command import EXIT_FAILED, answer_check
+from eip_agent.setup.command import EXIT_FAILED, answer_check
+from eip_agent.setup.probes import ec2_checks, peers
 
 from tests.pacemaker.setup.test_leave import assert_still_set_up, deny_ec2, migrate
 from tests.pacemaker.setup.test_setup import AWSEIP, WEB, assert_refused, cluster, group

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from eip_agent.pacemaker.setup import settling
+from eip_agent.setup.migrate import settling
 
 from tests.pacemaker.setup.test_setup import AWSEIP, WEB, cluster, group  # noqa: F401
 

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from eip_agent import arrival
-from eip_agent.arrival import Verdict
+from eip_agent.rules import arrival
+from eip_agent.rules.arrival import Verdict
 
 if TYPE_CHECKING:
     from tests.simulation.model.node import Node

@@ -21,7 +21,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from eip_agent.arbiter_client import AwsArbiterClient
+from eip_agent.aws.arbiter_client import AwsArbiterClient
 from eip_agent.aws.client import AwsClock, Credentials
 from eip_agent.aws.imds import CredentialCache, Identity, ImdsClient
 from eip_agent.config import Settings
@@ -322,7 +322,7 @@ class FakeNode:
     def set_constant(self, name: str, value: float) -> None:
         """Replace a constant such as `schedule.FAST_SECONDS`, in that module only."""
         pkgutil.resolve_name(f"eip_agent.{name}")  # This fails if the constant does not exist.
-        self.patch_agent(f"import eip_agent.daemon\neip_agent.{name} = {value}")
+        self.patch_agent(f"import eip_agent.daemon.main\neip_agent.{name} = {value}")
 
     def environment(self) -> dict[str, str]:
         paths = [self.folder, *(ROOT / part for part in SOURCE_DIRS)]

@@ -11,7 +11,12 @@ from contextlib import ExitStack, contextmanager
 from typing import Any
 from unittest import mock
 
-_MODULES = ("eip_agent.fallback", "eip_agent.report", "eip_agent.snapshot", "eip_agent.tasks")
+_MODULES = (
+    "eip_agent.rules.fallback",
+    "eip_agent.rules.report",
+    "eip_agent.rules.snapshot",
+    "eip_agent.daemon.tasks",
+)
 
 
 def _replace(record: Any, /, **changes: Any) -> Any:

@@ -5,10 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-from eip_agent import followed, verdict_files
 from eip_agent.config import Settings
+from eip_agent.ipc import followed_file, verdict_files
 from eip_agent.pacemaker.manager import _has_stopped_here
-from eip_agent.recovery import Recovery, update_recoveries
+from eip_agent.rules import followed
+from eip_agent.rules.recovery import Recovery, update_recoveries
 
 from tests.unit.agent.harness import Node
 
@@ -58,14 +59,14 @@ def test_last_configured_resource_is_never_ignored() -> None:
 
 def test_saved_names_apply_only_to_the_same_cluster_and_stack(tmp_path: Path) -> None:
     settings = Settings("web", table="state", resources=("eip", "eip2"), state_dir=str(tmp_path))
-    followed.save(settings, followed.Edits())
+    followed_file.save(settings, followed.Edits())
     assert list(tmp_path.iterdir()) == []
-    followed.save(settings, followed.Edits(("eip2",)))
-    assert followed.apply_saved(settings).resources == ("eip",)
+    followed_file.save(settings, followed.Edits(("eip2",)))
+    assert followed_file.apply_saved(settings).resources == ("eip",)
     for other in (replace(settings, cluster_id="db"), replace(settings, table="other")):
-        assert followed.apply_saved(other) == other
-    followed.save(settings, followed.Edits())
-    assert followed.apply_saved(settings) == settings
+        assert followed_file.apply_saved(other) == other
+    followed_file.save(settings, followed.Edits())
+    assert followed_file.apply_saved(settings) == settings
 
 
 def test_no_start_waits_for_a_removed_ip(tmp_path: Path) -> None:
@@ -96,5 +97,5 @@ def test_new_name_outlasts_an_emptied_table_and_a_restart(tmp_path: Path) -> Non
     node.run(10).set_arbiter_state(renamed_resources={}, table_id="another")
     assert list(node.run(10).report.resources) == ["public-ip"]
     settings = Settings("web", table="state", state_dir=str(tmp_path))
-    followed.save(settings, node.snapshot.edits)
-    assert followed.apply_saved(settings).resources == ("public-ip",)
+    followed_file.save(settings, node.snapshot.edits)
+    assert followed_file.apply_saved(settings).resources == ("public-ip",)

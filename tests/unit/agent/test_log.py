@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 from eip_agent.aws.http import AwsError
-from eip_agent.log import WARNING, log
-from eip_agent.snapshot import Task
+from eip_agent.daemon.log import WARNING, log
+from eip_agent.rules.snapshot import Task
 
 from tests.unit.agent.harness import Node
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from eip_agent.cluster import ClusterError, Failure
-from eip_agent.snapshot import Task
+from eip_agent.rules.snapshot import Task
 from eip_contract.service import ServiceInstance, ServiceState
 
 from tests.unit.agent.harness import Node

@@ -5,11 +5,11 @@ from __future__ import annotations
 import os
 
 import pytest
-from eip_agent import recheck
 from eip_agent.aws.http import AwsError
 from eip_agent.cluster import Event
-from eip_agent.pending import STARTUP_SECONDS, list_pending
-from eip_agent.snapshot import Task
+from eip_agent.ipc import recheck
+from eip_agent.rules.pending import STARTUP_SECONDS, list_pending
+from eip_agent.rules.snapshot import Task
 from eip_contract.report import NodeState
 from eip_contract.state import Membership
 

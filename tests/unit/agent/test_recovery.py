@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 from eip_agent.cluster import ClusterError, Failure, Mode
-from eip_agent.recovery import MONITOR_MARGIN_SECONDS
-from eip_agent.report import STEADY_SECONDS
-from eip_agent.snapshot import Task
+from eip_agent.rules.recovery import MONITOR_MARGIN_SECONDS
+from eip_agent.rules.report import STEADY_SECONDS
+from eip_agent.rules.snapshot import Task
 from eip_contract.service import ServiceInstance, ServiceReport, ServiceState
 
 from tests.unit.agent.harness import Node

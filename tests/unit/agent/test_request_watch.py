@@ -3,10 +3,10 @@
 from dataclasses import replace
 
 import pytest
-from eip_agent import request_watch
 from eip_agent.aws.http import AwsError
 from eip_agent.cluster import BeginMove
-from eip_agent.snapshot import STATE_READ_SECONDS, Task
+from eip_agent.daemon import request_watch
+from eip_agent.rules.snapshot import STATE_READ_SECONDS, Task
 
 from tests.unit.agent.harness import Node
 

@@ -2,10 +2,10 @@
 
 from dataclasses import replace
 
-from eip_agent import risks
 from eip_agent.cluster import TakeoverChecks
-from eip_agent.report import build_outgoing
-from eip_agent.snapshot import Takeover, Task, advance
+from eip_agent.rules import risks
+from eip_agent.rules.report import build_outgoing
+from eip_agent.rules.snapshot import Takeover, Task, advance
 from eip_contract.findings import FindingCode, NodeFinding
 from eip_contract.report import parse_report
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from eip_agent import shutout
 from eip_agent.cluster import Replacement
+from eip_agent.rules import shutout
 
 from tests.unit.agent.test_arrival import Node
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 from eip_agent.cluster import ClusterError, Event, Mode
-from eip_agent.snapshot import Task, record_arbiter_state
+from eip_agent.rules.snapshot import Task, record_arbiter_state
 
 from tests.unit.agent.harness import N1, N2, Node
 

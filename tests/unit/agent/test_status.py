@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 from eip_agent.cluster import ClusterError, Mode
-from eip_agent.snapshot import Task
-from eip_agent.status import read_last_modes, write_startup_status, write_status
-from eip_agent.status_reader import print_status
+from eip_agent.daemon.status_writer import read_last_modes, write_startup_status, write_status
+from eip_agent.ipc.status_reader import print_status
+from eip_agent.rules.snapshot import Task
 
 from tests.unit.agent.harness import IP, Node
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 from eip_agent.config import Settings
-from eip_agent.snapshot import SavedState
-from eip_agent.storage import FileStorage
+from eip_agent.daemon.storage import FileStorage
+from eip_agent.rules.snapshot import SavedState
 
 INSTANCE_ID = "i-0123456789abcdef0"
 STATE = SavedState(node_names={INSTANCE_ID: "n1"}, moves={"eip": 1_000})

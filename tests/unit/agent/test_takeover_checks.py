@@ -8,7 +8,7 @@ import pytest
 from eip_agent.cluster import BeginMove, ClusterError, TakeoverChecks
 from eip_agent.pacemaker.corosync import parse_votes
 from eip_agent.pacemaker.takeover import evaluate_votes
-from eip_agent.snapshot import Task
+from eip_agent.rules.snapshot import Task
 from eip_contract.report import CheckCode
 
 from tests import ROOT

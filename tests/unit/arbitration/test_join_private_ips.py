@@ -6,7 +6,7 @@ from itertools import permutations
 
 import pytest
 from eip_arbiter.arbitration.private_ips import choose_private_ips
-from eip_arbiter_cli.private_ips import propose_private_ips
+from eip_arbiter_cli.join.private_ips import propose_private_ips
 from eip_contract.address import Address, ElasticIp
 from eip_contract.state import Node
 

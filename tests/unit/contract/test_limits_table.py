@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from eip_arbiter_cli.fallback_plan import _MAX_INLINE_CHARACTERS
+from eip_arbiter_cli.provision.fallback_plan import _MAX_INLINE_CHARACTERS
 from eip_contract import report, tags
 from eip_contract.service import MAX_SERVICE_ENTRIES
 from eip_contract.validation import NAME_PATTERN

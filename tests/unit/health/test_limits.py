@@ -8,8 +8,8 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from eip_agent.status import write_status
-from eip_agent.status_reader import read_status
+from eip_agent.daemon.status_writer import write_status
+from eip_agent.ipc.status_reader import read_status
 from eip_contract.address import ElasticIp
 from eip_contract.report import MAX_NODES, ResourceReport, ResourceState
 from eip_contract.service import ServiceInstance, ServiceReport, ServiceState

@@ -8,14 +8,26 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import Protocol
 from urllib.parse import parse_qsl
 
 from tools.lab.emulator import moto_services
+from tools.lab.emulator.assumptions import Latencies
+from tools.lab.emulator.scheduler import Scheduler
 from tools.lab.emulator.wire import Reply, Request, WireError
 
-if TYPE_CHECKING:
-    from tools.lab.emulator.cloud import AwsEmulator
+
+class Instances(Protocol):
+    """The part of `AwsEmulator` that `PowerControl` needs."""
+
+    latencies: Latencies
+    scheduler: Scheduler
+
+    def get_instance_state(self, instance_id: str) -> str:
+        """Return an instance's state, such as "running"."""
+
+    def set_instance_state(self, instance_id: str, state: str) -> None:
+        """Change an instance's state, and publish EC2's event."""
 
 
 @dataclass(frozen=True)
@@ -29,7 +41,7 @@ class Machine:
 class PowerControl:
     """Stops and starts instances with the delays in the emulator's `Latencies`."""
 
-    def __init__(self, aws: AwsEmulator) -> None:
+    def __init__(self, aws: Instances) -> None:
         self._aws = aws
         self._machines: dict[str, Machine] = {}
 
