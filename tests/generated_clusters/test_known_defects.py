@@ -35,7 +35,7 @@ def find_first_violation(check: Property) -> str:
 
 
 def test_preference_without_a_default_stickiness_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(merges, "_plan_stickiness", lambda *_: None)
+    monkeypatch.setattr(merges, "_plan_stickiness", lambda *_: ())
     assert find_first_violation(check_move) == "the service does not stay on its new node"
 
 

@@ -1,4 +1,4 @@
-"""The result of a check of `eip-agent doctor`."""
+"""The result of a check of `eip-agent doctor` or `eip-agent setup`."""
 
 from __future__ import annotations
 
@@ -10,13 +10,15 @@ class Level(enum.Enum):
     """The severity of a finding, most severe first.
 
     Attributes:
-        FAILURE: Something that a failover relies on does not work.
+        FAILURE: Something that a failover relies on does not work, or setup cannot continue.
+        PENDING: Setup waits, because the obstacle may clear without the operator's help.
         WARNING: A failover could be slow or disruptive, or a check could not finish.
         NOTE: A fact that the operator should know. It does not affect the exit status.
         OK: The check has passed.
     """
 
     FAILURE = "failure"
+    PENDING = "pending"
     WARNING = "warning"
     NOTE = "note"
     OK = "ok"

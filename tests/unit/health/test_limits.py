@@ -47,7 +47,7 @@ def test_cluster_with_17_nodes_is_at_risk_and_has_no_split_brain() -> None:
 def test_status_of_the_agent_names_the_limit(tmp_path: Any) -> None:
     agent = start_agent(OTHERS[1:], run_dir=str(tmp_path))
     write_status(agent.snapshot)
-    assert read_status(agent.settings)["problems"] == [LIMIT]
+    assert read_status(agent.settings).problems == (LIMIT,)
 
 
 @pytest.mark.slow

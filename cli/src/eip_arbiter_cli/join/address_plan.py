@@ -24,6 +24,7 @@ from eip_contract.tags import (
 )
 
 from eip_arbiter_cli import __version__
+from eip_arbiter_cli.join.obstacles import noting
 from eip_arbiter_cli.join.private_ips import (
     SEVERAL_ADDRESSES_HINT,
 )
@@ -65,6 +66,7 @@ class AddressPlanner:
         planned_tables: The IDs of the route tables that will declare each overlay IP, by address.
         old_names: The earlier resource of each address that is in use, by its new resource.
         warnings: The problems that `plan` has found, and that do not stop `join`.
+        obstacles: Those that do. An address has at most one.
     """
 
     account: Account
@@ -76,6 +78,7 @@ class AddressPlanner:
     planned_tables: dict[str, Sequence[str]] = field(default_factory=dict)
     old_names: dict[str, str] = field(default_factory=dict)
     warnings: list[str] = field(default_factory=list)
+    obstacles: list[str] = field(default_factory=list)
 
     def plan(self, requested: Mapping[str, str | None], table_ids: Sequence[str]) -> list[Change]:
         """Return the changes that tag the requested addresses, and restore the others' tags.
@@ -83,18 +86,16 @@ class AddressPlanner:
         Args:
             requested: The --resource value of each address, or None if the user omitted it.
             table_ids: The --route-table values.
-
-        Raises:
-            PreconditionError: The cluster cannot use an address.
         """
         changes = []
         overlay_ips = requested.keys() - self.view.elastic_ips.keys()
         for address, resource in requested.items():
-            if resource:
-                self._check_resource_change(address, resource)
-            if address in self.view.elastic_ips:
-                changes += self._plan_elastic_ip(address, resource)
-            else:
+            with noting(self.obstacles):
+                if resource:
+                    self._check_resource_change(address, resource)
+                if address in self.view.elastic_ips:
+                    changes += self._plan_elastic_ip(address, resource)
+                    continue
                 # Next to another overlay IP, --route-table must not hide a mistyped Elastic IP.
                 is_ambiguous = len(overlay_ips) > 1 and _is_public_ipv4(address)
                 changes += self._plan_overlay_ip(
@@ -102,13 +103,16 @@ class AddressPlanner:
                 )
         # A released Elastic IP, or an overlay IP without a route, has nothing that could be tagged.
         for address in sorted(self.addresses.resources.keys() - requested.keys()):
-            if address in self.view.elastic_ips:
-                changes += self._plan_elastic_ip(address, None)
-            elif self.view.find_targets(address):
-                changes += self._plan_overlay_ip(address, None, ())
-            elif not is_route_destination(address):
-                self.warnings.append(f"The Elastic IP {address} was released. {RECOVER_IP_HINT}")
-        self._check_unique_resources()
+            with noting(self.obstacles):
+                if address in self.view.elastic_ips:
+                    changes += self._plan_elastic_ip(address, None)
+                elif self.view.find_targets(address):
+                    changes += self._plan_overlay_ip(address, None, ())
+                elif not is_route_destination(address):
+                    warning = f"The Elastic IP {address} was released. {RECOVER_IP_HINT}"
+                    self.warnings.append(warning)
+        with noting(self.obstacles):
+            self._check_unique_resources()
         return changes
 
     def _check_resource_change(self, address: str, resource: str) -> None:

@@ -28,7 +28,7 @@ from eip_contract.validation import NAME_PATTERN
 from eip_arbiter_cli.client.errors import CommandError, ExitCode
 from eip_arbiter_cli.join.plan import JoinPlan, JoinRequest, plan_join
 from eip_arbiter_cli.provision import installer, waiting
-from eip_arbiter_cli.provision.account import Account, PreconditionError, format_instance
+from eip_arbiter_cli.provision.account import Account
 from eip_arbiter_cli.provision.addresses import check_addresses
 from eip_arbiter_cli.provision.fallback_rebuild import Rebuild
 from eip_arbiter_cli.provision.membership import find_nodes
@@ -106,7 +106,6 @@ def join(context: Context, /, cluster: str, **arguments: Any) -> None:
     check_addresses(account, addresses, arguments["node"])
     confirmed = [id_ for id_, member in account.members.items() if member["confirmed"]]
     nodes = find_nodes(account, confirmed, arguments["node"])
-    _check_nodes(account, nodes)
     pairs, old = list(zip_longest(addresses, resources)), arguments["replace"] or ""
     request = JoinRequest(pairs, arguments["route_table"], arguments["fallback"], old)
     plan = plan_join(account, nodes, request)
@@ -239,20 +238,3 @@ def _is_set_up(status: StatusResponse, resources: Collection[str]) -> bool:
     in_use = {address["resource"] for address in status["addresses"] if address["active_node"]}
     awaits_setup = any(problem["kind"] in ("setup", "trial") for problem in status["problems"])
     return in_use.issuperset(resources) and not awaits_setup
-
-
-def _check_nodes(account: Account, nodes: Sequence[Ec2Object]) -> None:
-    """Raise PreconditionError if there are no nodes, or if an instance cannot be a node."""
-    if not nodes:
-        message = f"{account.cluster} has no nodes. Pass --node INSTANCE-ID for each node."
-        raise PreconditionError(message)
-    for node in nodes:
-        account.check_cluster(format_instance(node), get_tags(node).get(TAG_CLUSTER))
-        if node.get("MetadataOptions", {}).get("HttpEndpoint") == "disabled":
-            raise PreconditionError(
-                f"The agent needs instance metadata, which is disabled on {format_instance(node)}. "
-                "You need ec2:ModifyInstanceMetadataOptions. "
-                "Run: aws ec2 modify-instance-metadata-options "
-                f"--instance-id {node['InstanceId']} --http-endpoint enabled "
-                + account.region_option
-            )

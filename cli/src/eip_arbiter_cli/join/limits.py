@@ -1,4 +1,4 @@
-"""Refuse a `join` that would exceed a limit. docs/requirements.md lists the limits."""
+"""The limits that a `join` must not exceed. docs/requirements.md lists them."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from eip_contract.ec2 import Ec2Object
 from eip_contract.report import MAX_NODES, MAX_RESOURCES
 from eip_contract.tags import MAX_PRIVATE_IP_INDEX, MAX_TAG_VALUE_LENGTH, MAX_TAGS, get_tags
 
-from eip_arbiter_cli.provision.account import Account, PreconditionError
+from eip_arbiter_cli.provision.account import Account
 from eip_arbiter_cli.provision.ec2_view import Ec2View
 
 
-def check_node_count(account: Account, nodes: Sequence[Ec2Object]) -> None:
-    """Raise PreconditionError if a new node would exceed the limit.
+def check_node_count(account: Account, nodes: Sequence[Ec2Object]) -> Iterator[str]:
+    """Yield an obstacle if a new node would exceed the limit.
 
     A cluster that has outgrown the limit by other means still needs `join` to restore its tags.
     """
@@ -22,23 +22,23 @@ def check_node_count(account: Account, nodes: Sequence[Ec2Object]) -> None:
         command = account.build_command("remove-node", "INSTANCE-ID")
         advice = f" To remove a former node, run: {command}" if account.members else ""
         problem = f"{account.cluster} would have {len(nodes)} nodes, but the limit is {MAX_NODES}"
-        raise PreconditionError(f"{problem}.{advice}")
+        yield f"{problem}.{advice}"
 
 
-def check_address_count(account: Account, addresses: Collection[str]) -> None:
-    """Raise PreconditionError if the agents could not follow all of these floating IPs."""
+def check_address_count(account: Account, addresses: Collection[str]) -> Iterator[str]:
+    """Yield an obstacle if the agents could not follow all of these floating IPs."""
     if len(addresses) > MAX_RESOURCES:
-        raise PreconditionError(
+        yield (
             f"{account.cluster} would have {len(addresses)} floating IPs, but the limit is "
             f"{MAX_RESOURCES}. A prefix list of overlay IPs counts as one."
         )
 
 
-def check_private_ip_indexes(indexes: Mapping[str, int]) -> None:
-    """Raise PreconditionError if the arbiter would choose no private IP for an Elastic IP."""
+def check_private_ip_indexes(indexes: Mapping[str, int]) -> Iterator[str]:
+    """Yield an obstacle if the arbiter would choose no private IP for an Elastic IP."""
     for ip, index in indexes.items():
         if index > MAX_PRIVATE_IP_INDEX:
-            raise PreconditionError(
+            yield (
                 f"{ip} would have the private IP index {index}, but the limit is "
                 f"{MAX_PRIVATE_IP_INDEX}."
             )
@@ -46,13 +46,13 @@ def check_private_ip_indexes(indexes: Mapping[str, int]) -> None:
 
 def check_tags(
     account: Account, nodes: Sequence[Ec2Object], interfaces: Mapping[str, Ec2Object], view: Ec2View
-) -> None:
-    """Raise PreconditionError if EC2 would refuse one of the account's planned tags."""
+) -> Iterator[str]:
+    """Yield an obstacle if EC2 would refuse one of the account's planned tags."""
     planned: dict[str, set[str]] = {}
     for object_id, key, value in _list_planned_tags(account):
         planned.setdefault(object_id, set()).add(key)
         if len(value) > MAX_TAG_VALUE_LENGTH:
-            raise PreconditionError(
+            yield (
                 f"The tag {key} of {object_id} would have {len(value)} characters, but EC2's limit "
                 f"is {MAX_TAG_VALUE_LENGTH}. Use a shorter name for the cluster or the resource."
             )
@@ -67,7 +67,7 @@ def check_tags(
     for object_id, new_keys in planned.items():
         keys = new_keys.union(get_tags(objects.get(object_id, {})))
         if (count := sum(not key.startswith("aws:") for key in keys)) > MAX_TAGS:
-            raise PreconditionError(
+            yield (
                 f"{object_id} would have {count} tags, but EC2's limit is {MAX_TAGS}. Remove "
                 f"{count - MAX_TAGS} of the tags whose keys do not start with eip-arbiter:."
             )

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -39,23 +39,28 @@ _IPV4_PATTERN = re.compile(r"[0-9]{1,3}(\.[0-9]{1,3}){3}\Z")
 """The form of a private IP in a tag."""
 
 
+def check_node(account: Account, node: Ec2Object, *, has_role: bool) -> Iterator[str]:
+    """Yield each setting that keeps an instance from running the agent."""
+    name, instance = format_instance(node), f"--instance-id {node['InstanceId']}"
+    if node.get("MetadataOptions", {}).get("HttpEndpoint") == "disabled":
+        yield (
+            f"The agent needs instance metadata, which is disabled on {name}. You need "
+            "ec2:ModifyInstanceMetadataOptions. Run: aws ec2 modify-instance-metadata-options "
+            f"{instance} --http-endpoint enabled {account.region_option}"
+        )
+    if not has_role:
+        yield (
+            f"{name} has no IAM role. Create an instance profile with a role for EC2 (it needs no "
+            "policy). You need ec2:AssociateIamInstanceProfile and iam:PassRole to attach it. "
+            f"Run: aws ec2 associate-iam-instance-profile {instance} "
+            f"--iam-instance-profile Name=PROFILE {account.region_option}"
+        )
+
+
 def plan_node_policy(
     account: Account, nodes_by_role: Mapping[str, Sequence[Ec2Object]]
 ) -> list[Change]:
-    """Return the changes that attach the node policy to each node's IAM role that lacks it.
-
-    Raises:
-        PreconditionError: A node has no IAM role.
-    """
-    if "" in nodes_by_role:
-        node = nodes_by_role[""][0]
-        raise PreconditionError(
-            f"{format_instance(node)} has no IAM role. Create an instance profile with a role "
-            "for EC2 (it needs no policy). You need ec2:AssociateIamInstanceProfile and "
-            "iam:PassRole to attach it. Run: aws ec2 associate-iam-instance-profile "
-            f"--instance-id {node['InstanceId']} --iam-instance-profile Name=PROFILE "
-            + account.region_option
-        )
+    """Return the changes that attach the node policy to each node's IAM role that lacks it."""
     attach = partial(account.call, "iam", "attach_role_policy", PolicyArn=account.node_policy_arn)
     return [
         (f"attach the stack's node policy to the role {role}", partial(attach, RoleName=role))

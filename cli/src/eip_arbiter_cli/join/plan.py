@@ -25,7 +25,13 @@ from eip_arbiter_cli.diagnose.network import (
 )
 from eip_arbiter_cli.join import limits
 from eip_arbiter_cli.join.address_plan import RECOVER_IP_HINT, AddressPlanner
-from eip_arbiter_cli.join.node_plan import PrivateIpPlanner, plan_node_policy, plan_nodes
+from eip_arbiter_cli.join.node_plan import (
+    PrivateIpPlanner,
+    check_node,
+    plan_node_policy,
+    plan_nodes,
+)
+from eip_arbiter_cli.join.obstacles import noting, refusing
 from eip_arbiter_cli.join.replacement import plan_replacement
 from eip_arbiter_cli.join.route_conflicts import check_route_conflicts
 from eip_arbiter_cli.provision import waiting
@@ -107,19 +113,49 @@ def plan_join(account: Account, nodes: Sequence[Ec2Object], request: JoinRequest
     """Run all checks, and add all changes to the account.
 
     Raises:
-        CommandError: The arguments are inconsistent, or a check failed.
+        CommandError: The arguments are inconsistent, or there are obstacles. It names all of them.
     """
-    limits.check_node_count(account, nodes)
+    with refusing() as obstacles:
+        nodes_by_role = _check_nodes(account, nodes, obstacles)
+        return _plan(account, nodes, nodes_by_role, request, obstacles)
+
+
+def _check_nodes(
+    account: Account, nodes: Sequence[Ec2Object], obstacles: list[str]
+) -> dict[str, list[Ec2Object]]:
+    """Add the nodes' own obstacles, and return the nodes that have an IAM role, by that role."""
+    if not nodes:
+        message = f"{account.cluster} has no nodes. Pass --node INSTANCE-ID for each node."
+        raise PreconditionError(message)
+    obstacles += limits.check_node_count(account, nodes)
+    nodes_by_role = account.group_by_role(nodes)
+    without_role = nodes_by_role.pop("", ())
+    for node in nodes:
+        with noting(obstacles):
+            account.check_cluster(format_instance(node), get_tags(node).get(TAG_CLUSTER))
+        obstacles += check_node(account, node, has_role=node not in without_role)
+    return nodes_by_role
+
+
+def _plan(
+    account: Account,
+    nodes: Sequence[Ec2Object],
+    nodes_by_role: Mapping[str, Sequence[Ec2Object]],
+    request: JoinRequest,
+    obstacles: list[str],
+) -> JoinPlan:
+    """Return the plan, which is incomplete if this function has added to `obstacles`."""
     view, requested = _read_view(account, nodes, request)
     old = view.get_key(request.replace)
     addresses = read_addresses(account, view, {*requested, old})
     if not (requested or addresses.resources):
         raise PreconditionError(f"{account.cluster} has no address. Pass --address ADDRESS.")
-    limits.check_address_count(account, {*requested, *addresses.resources} - {old})
+    # Each IP beyond the limit would have obstacles of its own.
+    for obstacle in limits.check_address_count(account, {*requested, *addresses.resources} - {old}):
+        raise PreconditionError(obstacle)
     # Route tables apply only to overlay IPs, so reject them if no overlay IP was requested.
     if request.table_ids and requested.keys() <= view.elastic_ips.keys():
         raise CommandError("--route-table requires an overlay IP as --address", ExitCode.USAGE)
-    nodes_by_role = account.group_by_role(nodes)
     policy_changes = plan_node_policy(account, nodes_by_role)
     interfaces, node_changes = plan_nodes(account, nodes, view, {*requested, *addresses.resources})
     old_resources, warnings = dict(addresses.resources), []
@@ -132,20 +168,24 @@ def plan_join(account: Account, nodes: Sequence[Ec2Object], request: JoinRequest
     kept = replace(view, elastic_ips={ip: x for ip, x in view.elastic_ips.items() if ip != old})
     planner = AddressPlanner(account, kept, nodes, interfaces, addresses, old)
     address_changes = planner.plan(requested, request.table_ids)
-    limits.check_private_ip_indexes(addresses.private_ip_indexes)
+    obstacles += planner.obstacles
+    obstacles += limits.check_private_ip_indexes(addresses.private_ip_indexes)
     registered = index_registered_addresses(account)
     warnings += planner.warnings
-    warnings += check_route_conflicts(
-        account, view.route_tables, planner.planned_tables, registered
-    )
+    with noting(obstacles):
+        warnings += check_route_conflicts(
+            account, view.route_tables, planner.planned_tables, registered
+        )
     private_ips = PrivateIpPlanner(account, kept, interfaces, addresses)
     for node in nodes:
-        node_changes += private_ips.plan(node, old_resources)
+        with noting(obstacles):
+            node_changes += private_ips.plan(node, old_resources)
     elastic_ips = {ip: view.elastic_ips[ip] for ip in addresses.private_ip_indexes}
+    obstacles += check_border_groups(account, nodes, elastic_ips)
     is_shared_vpc = bool(account.find_other_owner(view.route_tables))
     # The fallback's policy is the first change, so that a user who may not write it is stopped
     # before anything has changed. It needs a replaced IP until that IP has lost its tag.
-    has_fallback, fallback_warnings = FallbackPlanner(
+    fallback = FallbackPlanner(
         account,
         nodes_by_role,
         interfaces,
@@ -157,10 +197,13 @@ def plan_join(account: Account, nodes: Sequence[Ec2Object], request: JoinRequest
         set().union(*addresses.overlay_tables.values()),
         is_new_cluster=not old_resources and all(TAG_CLUSTER not in get_tags(n) for n in nodes),
         is_shared_vpc=is_shared_vpc,
-    ).plan(request.fallback)
+    )
+    has_fallback, fallback_warnings = False, list[str]()
+    with noting(obstacles):
+        has_fallback, fallback_warnings = fallback.plan(request.fallback)
     # The addresses are tagged last, because the arbiter starts to act when it sees those tags.
     account.changes += policy_changes + node_changes + address_changes
-    limits.check_tags(account, nodes, interfaces, view)
+    obstacles += limits.check_tags(account, nodes, interfaces, view)
     warnings += private_ips.warnings + fallback_warnings
     warnings += _check_failover_readiness(account, nodes, interfaces, elastic_ips)
     settings, access_warnings = _build_settings(
@@ -252,14 +295,7 @@ def _check_failover_readiness(
     interfaces: Mapping[str, Ec2Object],
     elastic_ips: Mapping[str, Ec2Object],
 ) -> list[str]:
-    """Return a warning for each problem that would affect a failover but can be fixed later.
-
-    Raises:
-        PreconditionError: An Elastic IP can never move to one of the nodes, because the node is
-            in a different network border group.
-    """
-    if errors := check_border_groups(account, nodes, elastic_ips):
-        raise PreconditionError(errors[0])
+    """Return a warning for each problem that would affect a failover but can be fixed later."""
     warnings = check_zones(nodes) + check_client_path(
         account, nodes, interfaces, has_elastic_ip=bool(elastic_ips)
     )

@@ -10,7 +10,7 @@ import json
 import os
 import time
 from collections.abc import Iterator
-from typing import Any
+from dataclasses import asdict, replace
 
 from eip_contract.address import Address, OverlayIp
 from eip_contract.report import NodeState
@@ -20,6 +20,7 @@ from eip_contract.validation import PARSE_ERRORS
 from eip_agent import __version__
 from eip_agent.cluster import Mode
 from eip_agent.config import Settings
+from eip_agent.ipc.status import AgentStatus, FollowedStatus, PrivateIps
 from eip_agent.ipc.status_reader import FILE_NAME, read_file
 from eip_agent.rules import fallback
 from eip_agent.rules.pending import list_pending
@@ -29,18 +30,18 @@ from eip_agent.rules.snapshot import DELIVERY_SECONDS, Snapshot
 
 def write_status(snapshot: Snapshot) -> None:
     """Replace the status file. Errors are ignored, because reports matter more."""
-    document = {
-        "instance_id": snapshot.identity.instance_id,
-        "node": snapshot.cluster.node_name,
-        "state": snapshot.cluster.state,
-        "resources": {name: _describe(snapshot, name) for name in snapshot.settings.resources},
-        "modes": {name: mode.value for name, mode in snapshot.modes.items()},
-        "needs_setup": snapshot.cluster.needs_setup,
-        "problems": list(_list_problems(snapshot)),
-        "pending": list(list_pending(snapshot)),
-        "rechecked_at": _get_rechecked_at(snapshot),
-    }
-    _write(snapshot.settings, document)
+    status = AgentStatus(
+        instance_id=snapshot.identity.instance_id,
+        node=snapshot.cluster.node_name,
+        state=snapshot.cluster.state,
+        resources={name: _describe(snapshot, name) for name in snapshot.settings.resources},
+        modes={name: mode.value for name, mode in snapshot.modes.items()},
+        needs_setup=snapshot.cluster.needs_setup,
+        problems=tuple(_list_problems(snapshot)),
+        pending=tuple(list_pending(snapshot)),
+        rechecked_at=_get_rechecked_at(snapshot),
+    )
+    _write(snapshot.settings, status)
 
 
 def summarize(snapshot: Snapshot) -> object:
@@ -63,42 +64,36 @@ def _get_rechecked_at(snapshot: Snapshot) -> float:
 
 def write_startup_status(settings: Settings, problem: str = "") -> None:
     """Replace the status file before the daemon runs its tasks, which a problem can prevent."""
-    document = {
-        "instance_id": None,
-        "node": settings.node_name,
-        "state": NodeState.UNKNOWN,
-        "resources": {},
-        "modes": {name: mode.value for name, mode in read_last_modes(settings).items()},
-        "problems": [problem or "the agent is still starting"],
-        "pending": [] if problem else ["the agent to start"],
-    }
-    _write(settings, document)
+    status = AgentStatus(
+        node=settings.node_name,
+        modes={name: mode.value for name, mode in read_last_modes(settings).items()},
+        problems=(problem or "the agent is still starting",),
+        pending=() if problem else ("the agent to start",),
+    )
+    _write(settings, status)
 
 
-def _describe(snapshot: Snapshot, name: str) -> dict[str, Any]:
+def _describe(snapshot: Snapshot, name: str) -> FollowedStatus:
     address, cluster = snapshot.addresses.get(name), snapshot.cluster
     instance = snapshot.get_instance(name, cluster.node_name)
-    return {
-        "state": snapshot.get_state(name),
-        "service_state": instance.state if cluster.is_joined else ServiceState.UNKNOWN,
-        "service_resources": snapshot.get_service(name).parts,
-        "could_run": snapshot.prediction.could_run.get(name) if cluster.is_joined else None,
-        "ip": address and address.ip,
-        "ec2_settings": _describe_ec2_settings(snapshot, address) if address else {},
-        "private_ips": _describe_private_ips(snapshot, address) if address else {},
-        "active_node": snapshot.get_node_name(snapshot.get_holder(name)) or None,
-        "is_ip_moving": bool(address and address.decision.is_moving),
-        "has_other_ip": keeps_other_ip(snapshot, name),
-        "is_location_current": snapshot.is_arbiter_state_current,
-        "fallback_objection": fallback.find_objection(snapshot, name),
-    }
+    return FollowedStatus(
+        state=snapshot.get_state(name),
+        service_state=instance.state if cluster.is_joined else ServiceState.UNKNOWN,
+        service_resources=snapshot.get_service(name).parts,
+        could_run=snapshot.prediction.could_run.get(name) if cluster.is_joined else None,
+        ip=address.ip if address else None,
+        ec2_settings=_describe_ec2_settings(snapshot, address) if address else {},
+        private_ips=_describe_private_ips(snapshot, address) if address else {},
+        active_node=snapshot.get_node_name(snapshot.get_holder(name)) or None,
+        is_ip_moving=bool(address and address.decision.is_moving),
+        has_other_ip=keeps_other_ip(snapshot, name),
+        is_location_current=snapshot.is_arbiter_state_current,
+        fallback_objection=fallback.find_objection(snapshot, name),
+    )
 
 
 def _describe_ec2_settings(snapshot: Snapshot, address: Address) -> dict[str, str]:
-    """Return what another resource agent must know to move an IP, for `setup --leave`.
-
-    The key `secondary_private_ip` is absent if an Elastic IP uses this node's primary private IP.
-    """
+    """Return the value of `FollowedStatus.ec2_settings`."""
     floating_ip = address.floating_ip
     if isinstance(floating_ip, OverlayIp):
         return {"route_tables": ",".join(floating_ip.route_table_ids)}
@@ -110,18 +105,18 @@ def _describe_ec2_settings(snapshot: Snapshot, address: Address) -> dict[str, st
     return settings
 
 
-def _describe_private_ips(snapshot: Snapshot, address: Address) -> dict[str, dict[str, str]]:
+def _describe_private_ips(snapshot: Snapshot, address: Address) -> dict[str, PrivateIps]:
     """Return the private IP that an Elastic IP maps to on each node, by the node's name."""
     if isinstance(address.floating_ip, OverlayIp):
         return {}
     # A replaced instance can have the same name as its successor, so the newest report wins.
     reporting = [(n.report, n) for n in snapshot.arbiter_state.verified_nodes.values() if n.report]
     return {
-        node.name: {
-            "instance_id": node.instance_id,
-            "chosen": node.chosen_private_ip(address.floating_ip.private_ip_index),
-            "primary": node.primary_private_ip or node.chosen_private_ip(0),
-        }
+        node.name: PrivateIps(
+            node.instance_id,
+            chosen=node.chosen_private_ip(address.floating_ip.private_ip_index),
+            primary=node.primary_private_ip or node.chosen_private_ip(0),
+        )
         for _, node in sorted(reporting, key=lambda each: each[0].received_at_ms)
     }
 
@@ -149,14 +144,13 @@ def _list_problems(snapshot: Snapshot) -> Iterator[str]:
             yield f"the arbiter knows no floating IP that follows {name}"
 
 
-def _write(settings: Settings, document: dict[str, Any]) -> None:
-    header = {"version": __version__, "cluster_id": settings.cluster_id}
-    footer = {"pid": os.getpid(), "written_at": time.monotonic()}
+def _write(settings: Settings, status: AgentStatus) -> None:
+    status = replace(status, version=__version__, cluster_id=settings.cluster_id, pid=os.getpid())
     path = os.path.join(settings.run_dir, FILE_NAME)
     with contextlib.suppress(OSError):
         with open(f"{path}.new", "w", encoding="ascii") as file:
             os.fchmod(file.fileno(), 0o640)
-            json.dump({**header, **document, **footer}, file)
+            json.dump({**asdict(status), "written_at": time.monotonic()}, file)
         os.replace(f"{path}.new", path)
 
 

@@ -17,7 +17,7 @@ import subprocess
 import time
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any, Callable
+from typing import Callable
 
 from eip_contract.address import ElasticIp
 from eip_contract.state import ClusterState
@@ -38,6 +38,7 @@ from eip_agent.cluster import LocalIp
 from eip_agent.config import Settings, SettingsError, load_settings
 from eip_agent.finding import Finding, Level
 from eip_agent.ipc import followed_file
+from eip_agent.ipc.status import AgentStatus
 from eip_agent.ipc.status_reader import StatusError, to_printable, wait_for_status
 from eip_agent.rules import fallback
 from eip_agent.rules.pending import STARTUP_SECONDS
@@ -193,20 +194,20 @@ def _find_source_ip(destination: str) -> str:
     return (destination and find_source_address(family, (destination, _HTTPS_PORT))) or ""
 
 
-def check_daemon(settings: Settings, status: Mapping[str, Any]) -> Iterator[Finding]:
+def check_daemon(settings: Settings, status: AgentStatus) -> Iterator[Finding]:
     """Check the daemon's status. The daemon tests its transports and Corosync's library."""
     restart = "Run: systemctl restart eip-agent"
-    if status["version"] != __version__:
-        message = f"version {status['version']} is running, but {__version__} is installed"
+    if status.version != __version__:
+        message = f"version {status.version} is running, but {__version__} is installed"
         yield Finding(Level.WARNING, "Agent", message, restart)
     # The daemon lists no resources until it has read the instance's identity.
-    resources = set(status["resources"] or settings.resources)
-    if status["cluster_id"] != settings.cluster_id or resources != set(settings.resources):
+    resources = set(status.resources or settings.resources)
+    if status.cluster_id != settings.cluster_id or resources != set(settings.resources):
         message = "cluster_id or resources has changed since the agent started"
         yield Finding(Level.FAILURE, "Agent", message, restart)
-    for problem in status["problems"]:
+    for problem in status.problems:
         yield Finding(Level.FAILURE, "Agent", problem, "Run: journalctl -u eip-agent")
-    if not status["problems"]:
+    if not status.problems:
         yield Finding(Level.OK, "Agent", "the agent is running, and has detected no problem")
 
 

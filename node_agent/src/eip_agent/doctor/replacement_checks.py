@@ -18,9 +18,7 @@ def run_checks(view: ClusterView, cluster: Cluster, settings: Settings) -> Itera
     cib, resources = view.configuration.cib, read_resources(settings)
     try:
         followed = matching.assign_replacements(view.configuration, cluster, resources, ())
-        for warning in parameters.compare(cib, followed, resources, cluster.node_name):
-            message, _, command = warning.partition(" Run on")
-            yield Finding(Level.WARNING, "Private IP", message, f"Run on{command}")
+        yield from parameters.compare(cib, followed, resources, cluster.node_name)
     except (SetupError, ClusterError) as error:
         message = f"cannot check the resources that setup has replaced: {error}"
         yield Finding(Level.WARNING, "Setup", message, "Run: eip-agent setup --dry-run")

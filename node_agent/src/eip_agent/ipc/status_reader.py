@@ -14,13 +14,16 @@ import os
 import sys
 import time
 from collections.abc import Iterator
+from dataclasses import asdict
 from typing import Any
 
+from eip_contract.records import from_map
 from eip_contract.report import STEADY_REPORT_INTERVAL_MS
 from eip_contract.validation import PARSE_ERRORS
 
 from eip_agent.config import Settings
 from eip_agent.ipc import recheck
+from eip_agent.ipc.status import AgentStatus, FollowedStatus
 
 EXIT_PROBLEMS = 1
 WAIT_SECONDS = 10.0
@@ -52,26 +55,35 @@ def read_file(settings: Settings) -> Any:
         return json.load(file)
 
 
-def read_status(settings: Settings) -> dict[str, Any]:
-    """Return the running daemon's status, as `eip-agent status --json` prints it.
+def read_status(settings: Settings) -> AgentStatus:
+    """Return the running daemon's status.
 
     Raises:
         StatusError: The daemon is not running, or the caller may not read its status.
     """
     try:
-        document: dict[str, Any] = read_file(settings)
-        age = time.monotonic() - document.pop("written_at")
-        is_running = os.path.exists(f"/proc/{document['pid']:d}") and age < _MAX_AGE_SECONDS
+        document = read_file(settings)
+        status, age = from_map(AgentStatus, document), time.monotonic() - document["written_at"]
+        is_running = os.path.exists(f"/proc/{status.pid}") and age < _MAX_AGE_SECONDS
     except PermissionError:
         raise StatusError("The agent's status is not readable", "sudo eip-agent status") from None
     except (OSError, *PARSE_ERRORS):
         is_running = False
     if not is_running:
         raise StatusError("The agent is not running", "systemctl status eip-agent")
-    return document
+    return status
 
 
-def wait_for_status(settings: Settings, timeout_seconds: float) -> dict[str, Any]:
+def read_resources(settings: Settings) -> dict[str, FollowedStatus]:
+    """Return the status of each followed resource. It is blank if no running agent has one."""
+    resources = dict.fromkeys(settings.resources, FollowedStatus())
+    with contextlib.suppress(StatusError):
+        known = read_status(settings).resources
+        resources.update({name: known[name] for name in resources if name in known})
+    return resources
+
+
+def wait_for_status(settings: Settings, timeout_seconds: float) -> AgentStatus:
     """Return the status when no result is pending, or after the timeout. Report the wait on stderr.
 
     A problem can have ended since the daemon's last check, so the daemon is asked to check again.
@@ -79,14 +91,14 @@ def wait_for_status(settings: Settings, timeout_seconds: float) -> dict[str, Any
     Raises:
         StatusError: The daemon is not running, or the caller may not read its status.
     """
-    document, started_at, shown = read_status(settings), time.monotonic(), set[str]()
-    if not document["problems"] and not document.get("pending"):
-        return document
+    status, started_at, shown = read_status(settings), time.monotonic(), set[str]()
+    if not status.problems and not status.pending:
+        return status
     requested_at, is_requested = started_at, recheck.request(settings.run_dir)
     while (now := time.monotonic()) < started_at + timeout_seconds:
-        pending = document.get("pending", [])
-        is_rechecked = not is_requested or document.get("rechecked_at", 0) >= started_at
-        if not pending and (is_rechecked or not document["problems"]):
+        pending = status.pending
+        is_rechecked = not is_requested or status.rechecked_at >= started_at
+        if not pending and (is_rechecked or not status.problems):
             break
         if is_rechecked and now >= requested_at + _RECHECK_SECONDS:
             requested_at = now
@@ -95,8 +107,8 @@ def wait_for_status(settings: Settings, timeout_seconds: float) -> dict[str, Any
             print(to_printable(f"Waiting for {each}."), file=sys.stderr)
         shown.update(pending)
         time.sleep(_POLL_SECONDS)
-        document = read_status(settings)
-    return document
+        status = read_status(settings)
+    return status
 
 
 def refresh(settings: Settings) -> None:
@@ -106,7 +118,7 @@ def refresh(settings: Settings) -> None:
         return
     with contextlib.suppress(StatusError):
         while time.monotonic() < started_at + _RECHECK_SECONDS:
-            if read_status(settings).get("rechecked_at", 0) >= started_at:
+            if read_status(settings).rechecked_at >= started_at:
                 return
             time.sleep(_POLL_SECONDS)
 
@@ -122,40 +134,32 @@ def print_status(settings: Settings, *, as_json: bool) -> int:
     A program that polls must neither be delayed nor cause calls to AWS, so JSON never waits.
     """
     try:
-        document = read_status(settings) if as_json else wait_for_status(settings, WAIT_SECONDS)
+        status = read_status(settings) if as_json else wait_for_status(settings, WAIT_SECONDS)
     except StatusError as error:
         print(json.dumps({"error": str(error)}) if as_json else error)
         return os.EX_UNAVAILABLE
     if as_json:
-        print(json.dumps(document, indent=2))
+        print(json.dumps(asdict(status), indent=2))
     else:
-        for line in _format(document):
+        for line in _format(status):
             print(to_printable(line))
-    return EXIT_PROBLEMS if document["problems"] else os.EX_OK
+    return EXIT_PROBLEMS if status.problems else os.EX_OK
 
 
-def _format(document: dict[str, Any]) -> Iterator[str]:
-    yield f"Node {document['node']} of cluster {document['cluster_id']}: {document['state']}"
-    for name, each in document["resources"].items():
+def _format(status: AgentStatus) -> Iterator[str]:
+    yield f"Node {status.node} of cluster {status.cluster_id}: {status.state}"
+    for name, each in status.resources.items():
         location = "The IP's location is unknown."
-        if each["active_node"]:
-            verb = "is moving to" if each["is_ip_moving"] else "is assigned to"
-            verb = verb if each["is_location_current"] else "was last assigned by the arbiter to"
-            location = f"{each['ip']} {verb} {each['active_node']}."
-        yield f"{name}: the service's state on this node is {each['service_state']}. {location}"
-        if objection := each["fallback_objection"]:
+        if each.active_node:
+            verb = "is moving to" if each.is_ip_moving else "is assigned to"
+            verb = verb if each.is_location_current else "was last assigned by the arbiter to"
+            location = f"{each.ip} {verb} {each.active_node}."
+        yield f"{name}: the service's state on this node is {each.service_state}. {location}"
+        if objection := each.fallback_objection:
             yield f"  This node is not moving the IP itself, because {objection}."
         else:
             yield "  This node is moving the IP itself, because the arbiter is not doing so."
-    yield from (f"Problem: {problem}" for problem in document["problems"])
-    yield from (f"Still waiting for {each}." for each in document.get("pending", ()))
-    if document["problems"]:
+    yield from (f"Problem: {problem}" for problem in status.problems)
+    yield from (f"Still waiting for {each}." for each in status.pending)
+    if status.problems:
         yield "Run: eip-agent doctor"
-
-
-def read_resources(settings: Settings) -> dict[str, Any]:
-    """Return the running agent's status by followed resource, or nothing if no agent is running."""
-    try:
-        return dict(read_status(settings)["resources"])
-    except StatusError:
-        return {}

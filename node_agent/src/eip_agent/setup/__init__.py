@@ -29,7 +29,6 @@ class OtherNodeError(SetupError):
 
     def __init__(self, node: str) -> None:
         super().__init__(f"Run this command on the active node, {node}, first.")
-        self.node = node
 
 
 class NoFailoverError(SetupError):

@@ -9,18 +9,21 @@ import xml.etree.ElementTree as ET
 from collections.abc import Collection, Iterator, Mapping
 
 from eip_agent.cluster import Cluster
+from eip_agent.finding import Finding
 from eip_agent.pacemaker import movers
 from eip_agent.pacemaker.cib import FALSE_VALUES, get_schema_version
 from eip_agent.pacemaker.movers import MOVES_IP_ATTRIBUTE
 from eip_agent.pacemaker.required_settings import list_values
 from eip_agent.pacemaker.services import ClusterView
-from eip_agent.setup import SetupError
 from eip_agent.setup.swap.definitions import (
     find_primitives,
     is_replacement,
     list_converted_parameters,
 )
 from eip_agent.setup.swap.edits import find_marker
+from eip_agent.setup.swap.plans import (
+    refuse,
+)
 
 LIMITS_ADVICE = (
     "A floating IP might not follow the service to every node. Offline nodes count too. "
@@ -49,47 +52,46 @@ _SUGGESTIVE_TYPE = re.compile(
 )
 
 
-def find_replaceable(view: ClusterView, cluster: Cluster, ips: Mapping[str, str]) -> dict[str, str]:
-    """Return the primitives whose agents move the floating IPs, each with the followed resource.
-
-    Args:
-        view: The current reading of the cluster.
-        cluster: The cluster, with the services of the followed resources.
-        ips: The floating IP of each followed resource.
-
-    Raises:
-        SetupError: The arbiter would not move an IP to where its agent moves it.
-    """
-    _check_limits(view, cluster)
-    found = {}
+def find_movers(view: ClusterView, ips: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+    """Yield each primitive whose agent moves a floating IP, with the IP's followed resource."""
     for (name, named_ips), (followed, ip) in itertools.product(view.movers.items(), ips.items()):
-        # A prefix list is refused too, because AWS prefers the route that the mover leaves behind.
-        if name == followed and named_ips and ip not in named_ips:
-            raise SetupError(
-                f"{name} moves {', '.join(sorted(named_ips))}, but the arbiter has {ip} for that "
-                "resource. Run `eip-arbiter join` with the resource's IP."
-            )
-        if name != followed and ip not in named_ips:
-            continue
-        if name not in cluster.services[followed].all_parts:
-            raise SetupError(
-                f"{name} moves {ip}, but can run on another node than {followed}, which that IP "
-                f"follows. To make the IP follow {name}, run `eip-arbiter join` with "
-                f"--address {ip} --resource {name}."
-            )
-        found[name] = followed
-    return found
+        if name == followed or ip in named_ips:
+            yield name, followed
 
 
-def _check_limits(view: ClusterView, cluster: Cluster) -> None:
-    """Raise `SetupError` if reports cannot list all nodes, unless setup must finish a swap."""
+def check_mover(
+    view: ClusterView, cluster: Cluster, name: str, followed: str, ip: str
+) -> Iterator[Finding]:
+    """Yield a finding if the arbiter would not move an IP to where its mover does."""
+    # A prefix list is refused too, because AWS prefers the route that the mover leaves behind.
+    if (named_ips := view.movers[name]) and ip not in named_ips:
+        yield refuse(
+            "Floating IP",
+            f"{name} moves {', '.join(sorted(named_ips))}, but the arbiter has {ip} for that "
+            "resource.",
+            "Run `eip-arbiter join` with the resource's IP.",
+        )
+    elif name not in cluster.services[followed].all_parts:
+        yield refuse(
+            "Resource",
+            f"{name} moves {ip}, but can run on another node than {followed}, which that IP "
+            "follows.",
+            f"To make the IP follow {name}, run `eip-arbiter join` with --address {ip} "
+            f"--resource {name}.",
+        )
+
+
+def check_services(view: ClusterView, cluster: Cluster) -> Iterator[Finding]:
+    """Yield each missing resource, and each exceeded limit unless setup must finish a swap."""
+    for error in filter(None, (service.error for service in cluster.services.values())):
+        yield refuse("Resource", f"Cannot set up the cluster: {error}.", "Run: crm_mon -1r")
     if cluster.exceeded_limits and not find_marker(view.configuration.cib):
         limits = "; ".join(cluster.exceeded_limits)
-        raise SetupError(f"Cannot set up the cluster: {limits}. {LIMITS_ADVICE}")
+        yield refuse("Limits", f"Cannot set up the cluster: {limits}.", LIMITS_ADVICE)
 
 
-def check_marks(view: ClusterView, followed: Collection[str]) -> None:
-    """Raise `SetupError` unless setup can replace each resource that is marked as a mover."""
+def check_marks(view: ClusterView, followed: Collection[str]) -> Iterator[Finding]:
+    """Yield each resource that is marked as a mover, and that setup cannot replace."""
     configuration = view.configuration
     for resource in filter(
         movers.is_marked, configuration.cib.iterfind("configuration/resources//*")
@@ -99,16 +101,18 @@ def check_marks(view: ClusterView, followed: Collection[str]) -> None:
             continue
         unmark = f"crm_resource --resource {name} --meta --delete-parameter {MOVES_IP_ATTRIBUTE}"
         if name not in view.movers:
-            raise SetupError(
+            yield refuse(
+                "Mover",
                 f"{name} has {MOVES_IP_ATTRIBUTE}=true, but setup does not replace it, because "
                 f"{movers.find_obstacle(configuration, resource)}. See HOME-MADE AGENTS in man "
-                f"eip-agent. Run: {unmark}"
+                f"eip-agent. Run: {unmark}",
             )
-        if name not in followed:
-            raise SetupError(
+        elif name not in followed:
+            yield refuse(
+                "Mover",
                 f"{name} has {MOVES_IP_ATTRIBUTE}=true, but no floating IP follows it. If it moves "
                 f"this cluster's IP, run `eip-arbiter join` with --resource {name}. Otherwise, "
-                f"run: {unmark}"
+                f"run: {unmark}",
             )
 
 
@@ -181,10 +185,14 @@ def _seems_to_move(definition: ET.Element, addresses: set[str]) -> bool:
     return bool(named & addresses if named else _SUGGESTIVE_TYPE.search(agent))
 
 
-def check_no_unknown_mover(view: ClusterView, cluster: Cluster, ips: Collection[str]) -> None:
-    """Raise `SetupError` if a resource would compete with the arbiter for one of the IPs."""
+def check_no_unknown_mover(
+    view: ClusterView, cluster: Cluster, ips: Collection[str]
+) -> Iterator[Finding]:
+    """Yield each resource that would compete with the arbiter for one of the IPs."""
     for name in find_unknown_movers(view, cluster, ips):
         primitive = find_primitives(view.configuration.cib)[name]
+        if movers.is_marked(primitive):  # `check_marks` has the reason.
+            continue
         mark = (
             f"crm_resource --resource {name} --meta --set-parameter {MOVES_IP_ATTRIBUTE} "
             "--parameter-value"
@@ -198,9 +206,10 @@ def check_no_unknown_mover(view: ClusterView, cluster: Cluster, ips: Collection[
             advice = f"Setup cannot replace it, because {obstacle}. {_KEEP_RUNNING}"
         else:
             advice = f"If it does nothing else, setup can replace it. Run: {mark} true"
-        raise SetupError(
+        yield refuse(
+            "Mover",
             f"{name} seems to move a floating IP, and would compete with the arbiter. {advice}\n"
-            f"If it does not move this cluster's IP, run: {mark} false"
+            f"If it does not move this cluster's IP, run: {mark} false",
         )
 
 
@@ -210,41 +219,45 @@ def is_calling_aws(definition: ET.Element) -> bool:
     return is_known or _AWS_CALL.search(movers.read_script(definition)) is not None
 
 
-def check_schema(cib: ET.Element) -> None:
-    """Raise `SetupError` if the CIB's schema predates alerts. An upgrade never raises it."""
+def check_schema(cib: ET.Element) -> Iterator[Finding]:
+    """Yield a finding if the CIB's schema predates alerts. Pacemaker's upgrade leaves it."""
     if [] < get_schema_version(cib) < _FIRST_SCHEMA_WITH_ALERTS:
-        raise SetupError(
+        yield refuse(
+            "Schema",
             f"The CIB uses the schema {cib.get('validate-with')}, which has no alerts. An upgrade "
-            "of the schema restarts nothing. Run: cibadmin --upgrade --force"
+            "of the schema restarts nothing. Run: cibadmin --upgrade --force",
         )
 
 
-def check_no_remote_host(remote_hosts: Mapping[str, str]) -> None:
-    """Raise `SetupError` for any result of `scheduler.find_remote_hosts`."""
+def check_no_remote_host(remote_hosts: Mapping[str, str]) -> Iterator[Finding]:
+    """Yield a finding for each result of `scheduler.find_remote_hosts`."""
     for name, node in remote_hosts.items():
-        raise SetupError(
+        yield refuse(
+            "Remote nodes",
             f"Pacemaker could run {name} on the remote node {node}, where the IP cannot follow it. "
             f"If {name} is not running there and never needs to, ban it from that node with a "
-            "location constraint."
+            "location constraint.",
         )
 
 
-def check_convertible(cib: ET.Element, mover: ET.Element) -> None:
-    """Raise `SetupError` if a mover shares its definition with other resources."""
+def check_convertible(cib: ET.Element, mover: ET.Element) -> Iterator[Finding]:
+    """Yield a finding if a mover shares its definition with other resources."""
     sections = [each for each in mover if each.tag in ("instance_attributes", "operations")]
     elements = [element for section in sections for element in section.iter()]
     references = {each.attrib["id-ref"] for each in cib.iterfind(".//*[@id-ref]")}
     is_shared = any("id-ref" in each.attrib or each.get("id") in references for each in elements)
     if is_shared or "template" in mover.attrib:
-        raise SetupError(
+        yield refuse(
+            "Definition",
             f"{mover.get('id')} uses a template, or shares parameters or operations by id-ref. "
-            "Give it its own definition with the same values, which restarts nothing."
+            "Give it its own definition with the same values, which restarts nothing.",
         )
-    _check_inherited_parameters(cib, mover)
+    else:
+        yield from _check_inherited_parameters(cib, mover)
 
 
-def _check_inherited_parameters(cib: ET.Element, mover: ET.Element) -> None:
-    """Raise `SetupError` if a replacement would miss a parameter of the mover's group."""
+def _check_inherited_parameters(cib: ET.Element, mover: ET.Element) -> Iterator[Finding]:
+    """Yield each parameter of the mover's group that a replacement would miss."""
     name = mover.attrib["id"]
     for group in cib.iterfind(f"configuration/resources//primitive[@id='{name}']/.."):
         for key in list_converted_parameters(mover):
@@ -262,6 +275,7 @@ def _check_inherited_parameters(cib: ET.Element, mover: ET.Element) -> None:
                     f"Give {name} the same value on each node itself, which restarts nothing. It "
                     "needs a value without a rule, in a set with a lower score than the rules."
                 )
-            raise SetupError(
-                f"{name} inherits the parameter {key} from {group.get('id')}. {advice}"
+            yield refuse(
+                "Definition",
+                f"{name} inherits the parameter {key} from {group.get('id')}. {advice}",
             )

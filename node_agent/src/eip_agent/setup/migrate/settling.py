@@ -204,7 +204,7 @@ def wait_until_in_effect(settings: Settings) -> int:
             recheck.request(settings.run_dir)
             recheck_at = time.monotonic() + _RECHECK_SECONDS
         try:
-            pending = status_reader.read_status(settings).get("pending", [])
+            pending = list(status_reader.read_status(settings).pending)
             missing = list(reader.read().list_missing()) or pending
         except status_reader.StatusError as error:
             return _give_up(str(error))

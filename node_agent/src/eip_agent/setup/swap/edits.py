@@ -1,4 +1,4 @@
-"""A plan, and the commands with which it changes the CIB. This module runs no commands.
+"""The commands with which a plan changes the CIB. This module runs no commands.
 
 Only Pacemaker's own tools are used, because a node may have either `pcs` or `crmsh`.
 """
@@ -8,10 +8,7 @@ from __future__ import annotations
 import copy
 import json
 import xml.etree.ElementTree as ET
-from dataclasses import dataclass, field
 from typing import NamedTuple
-
-from eip_contract.findings import NodeFinding
 
 from eip_agent.pacemaker.cib import FALSE_VALUES, get_property
 from eip_agent.pacemaker.required_settings import MARKER_NAME
@@ -61,44 +58,6 @@ class Probe(NamedTuple):
     allocation_id: str = ""
 
 
-@dataclass
-class Plan:
-    """The remaining work on this node.
-
-    Attributes:
-        changes: A sentence for each change.
-        warnings: A sentence for each risk that remains after the changes.
-        notes: What else the operator must know.
-        commands: The commands to run first. A swap leaves the cluster in maintenance mode.
-        marker: The swap that must prove complete before the final commands run, if there is one.
-        final_commands: The commands that end maintenance mode and make the other changes.
-        accepted: The findings to accept after all of those commands.
-        probes: The tests that must pass before anything is changed, by resource.
-        other_nodes: The nodes that run resources whose agents must still be swapped.
-        followed: The followed resource of each mover, and of each earlier replacement.
-        first_node: The node on which `setup --leave` must run before this plan can, or "".
-        needs_undo: An unfinished swap must be taken back before the commands run.
-    """
-
-    changes: list[str] = field(default_factory=list)
-    warnings: list[str] = field(default_factory=list)
-    notes: list[str] = field(default_factory=list)
-    commands: list[Command] = field(default_factory=list)
-    marker: Marker | None = None
-    final_commands: list[Command] = field(default_factory=list)
-    accepted: list[NodeFinding] = field(default_factory=list)
-    probes: dict[str, Probe] = field(default_factory=dict)
-    other_nodes: list[str] = field(default_factory=list)
-    followed: dict[str, str] = field(default_factory=dict)
-    first_node: str = ""
-    needs_undo: bool = False
-
-    def add(self, change: str, *commands: Command) -> None:
-        """Add a change that needs no maintenance mode."""
-        self.changes.append(change)
-        self.final_commands += commands
-
-
 class Patch:
     """Changes to a CIB that Pacemaker applies together or not at all."""
 
@@ -130,6 +89,13 @@ class Patch:
         prefix = self._get_path(self._parents[element]) if element in self._parents else ""
         condition = f"[@id='{element.get('id')}']" if "id" in element.attrib else ""
         return f"{prefix}/{element.tag}{condition}"
+
+
+def build_replacement_command(cib: ET.Element, old: ET.Element, new: ET.Element) -> Command:
+    """Return the command that replaces one element of the CIB."""
+    patch = Patch(cib)
+    patch.replace(old, new)
+    return patch.to_command()
 
 
 def build_attribute_set(tag: str, set_id: str, values: dict[str, str]) -> ET.Element:

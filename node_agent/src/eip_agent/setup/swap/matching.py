@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import xml.etree.ElementTree as ET
 from collections.abc import Collection, Mapping
-from typing import Any
 
 from eip_agent.cluster import Cluster
+from eip_agent.ipc.status import FollowedStatus
 from eip_agent.pacemaker.cib import Configuration
 from eip_agent.pacemaker.movers import STOCK_AGENTS, identify_agent
 from eip_agent.setup import SetupError
@@ -19,15 +19,10 @@ from eip_agent.setup.swap.definitions import (
 )
 
 
-def get_ip(status: Mapping[str, Any]) -> str:
-    """Return the floating IP in the agent's status of a followed resource, or ""."""
-    return str(status.get("ip") or "").partition("/")[0]
-
-
 def assign_replacements(
     configuration: Configuration,
     cluster: Cluster,
-    resources: Mapping[str, Any],
+    resources: Mapping[str, FollowedStatus],
     taken: Collection[str],
 ) -> dict[str, str]:
     """Return the followed resource of each replacement whose IP is still in the cluster.
@@ -46,7 +41,7 @@ def assign_replacements(
     found = {name: name for name in cluster.services if name in replaced}
     for must_name_ip in (True, False):
         for followed in sorted(cluster.services.keys() - {*taken, *found.values()}):
-            status = resources.get(followed, {})
+            status = resources[followed]
             names = replaced.intersection(cluster.services[followed].all_parts) - found.keys()
             saved = {name: build_original(primitives[name]) for name in sorted(names)}
             if must_name_ip:
@@ -57,8 +52,8 @@ def assign_replacements(
     return found
 
 
-def _names_ip(original: ET.Element, status: Mapping[str, Any]) -> bool:
-    keys = {get_ip(status), (status.get("ec2_settings") or {}).get("allocation_id")} - {""}
+def _names_ip(original: ET.Element, status: FollowedStatus) -> bool:
+    keys = {status.address, status.ec2_settings.get("allocation_id")} - {""}
     pairs = original.iterfind("instance_attributes/nvpair")
     return any(pair.get("value", "") in keys for pair in pairs)
 
@@ -67,20 +62,20 @@ def _match_outdated(
     saved: Mapping[str, ET.Element],
     followed: str,
     primitive: ET.Element | None,
-    status: Mapping[str, Any],
+    status: FollowedStatus,
 ) -> list[str]:
     """Return the replacement for a followed resource whose IP no saved definition names, if any."""
     # A followed Dummy is the resource of an IP that was added without a resource agent.
     is_dummy = primitive is not None and primitive.get("type") == "Dummy"
     # Setup replaces a home-made agent only in a followed resource.
     names = [name for name in saved if identify_agent(saved[name]) in STOCK_AGENTS]
-    if get_ip(status):
+    if status.address:
         # Only an Elastic IP can have been replaced since setup.
-        if is_dummy or "route_tables" in (status.get("ec2_settings") or {}):
+        if is_dummy or "route_tables" in status.ec2_settings:
             return []
         names = [name for name in names if identify_agent(saved[name]) != "aws-vpc-move-ip"]
     if len(names) > 1 or (names and is_dummy):
-        advice = f"see {SAVED_DEFINITION_SECTION}" if get_ip(status) else "start eip-agent"
+        advice = f"see {SAVED_DEFINITION_SECTION}" if status.address else "start eip-agent"
         raise SetupError(
             f"Setup cannot tell whether {' or '.join(names)} moved the floating IP of {followed}. "
             f"Nothing was changed. If it did, {advice}. For a resource whose IP was removed, run: "

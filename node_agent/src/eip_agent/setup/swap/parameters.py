@@ -7,14 +7,14 @@ import os
 import tempfile
 import xml.etree.ElementTree as ET
 from collections.abc import Iterator, Mapping
-from typing import Any
 
 from eip_contract.report import ResourceState
 from eip_contract.tags import TAG_PRIVATE_IP_PREFIX
 
+from eip_agent.finding import Finding
+from eip_agent.ipc.status import FollowedStatus, PrivateIps
 from eip_agent.pacemaker import runner
 from eip_agent.pacemaker.movers import STOCK_AGENTS, identify_agent
-from eip_agent.setup import NotReadyError, SetupError
 from eip_agent.setup.swap.definitions import (
     SAVED_DEFINITION_SECTION,
     build_original,
@@ -22,6 +22,11 @@ from eip_agent.setup.swap.definitions import (
     is_replacement,
 )
 from eip_agent.setup.swap.edits import ID_PREFIX
+from eip_agent.setup.swap.plans import (
+    refuse,
+    wait_for,
+    warn,
+)
 
 
 def read_parameters(cib: ET.Element, primitive: ET.Element, node: str) -> dict[str, str]:
@@ -53,73 +58,77 @@ def read_parameters(cib: ET.Element, primitive: ET.Element, node: str) -> dict[s
 
 
 def compare(
-    cib: ET.Element, followed: Mapping[str, str], resources: Mapping[str, Any], node: str
-) -> list[str]:
-    """Compare each mover with the arbiter, and return the warnings about the replaced movers.
+    cib: ET.Element, followed: Mapping[str, str], resources: Mapping[str, FollowedStatus], node: str
+) -> Iterator[Finding]:
+    """Yield each way in which the arbiter would move an IP differently than its mover does or did.
 
     Args:
         cib: The cluster's CIB.
         followed: The followed resource of each mover, and of each earlier replacement.
         resources: The agent's status, by followed resource.
         node: This node's name.
-
-    Raises:
-        SetupError: The arbiter would move an IP differently than its mover does.
     """
-    primitives, warnings = find_primitives(cib), list[str]()
+    primitives = find_primitives(cib)
     for name, resource in followed.items():
-        primitive, status = primitives[name], resources.get(resource, {})
-        if not status.get("ip"):
-            continue
-        if is_replacement(primitive):
-            warnings += _list_saved_mismatches(cib, build_original(primitive), resource, status)
-        elif mismatches := dict.fromkeys(_list_mismatches(cib, primitive, resource, status, node)):
-            raise SetupError("\n".join(mismatches))
-    return warnings
+        primitive, status = primitives[name], resources[resource]
+        if status.ip and is_replacement(primitive):
+            yield from _list_saved_mismatches(cib, build_original(primitive), resource, status)
+        elif status.ip:
+            yield from _list_mismatches(cib, primitive, resource, status, node)
 
 
 def _list_mismatches(
-    cib: ET.Element, mover: ET.Element, followed: str, status: Mapping[str, Any], this_node: str
-) -> Iterator[str]:
-    name, ip = mover.attrib["id"], status["ip"].partition("/")[0]
-    tables = (status.get("ec2_settings") or {}).get("route_tables")
+    cib: ET.Element, mover: ET.Element, followed: str, status: FollowedStatus, this_node: str
+) -> Iterator[Finding]:
+    name, ip, tables = mover.attrib["id"], status.address, status.ec2_settings.get("route_tables")
     # The active node has a secondary private IP only if an operator has moved the IP or set a tag.
-    active = (
-        this_node if status.get("state") == ResourceState.STARTED else status.get("active_node")
-    )
-    in_use = (status.get("private_ips") or {}).get(active)
-    is_overruled = active and (not in_use or in_use["chosen"] != in_use["primary"])
+    active = this_node if status.state == ResourceState.STARTED else status.active_node
+    in_use = status.private_ips.get(active or "")
+    is_overruled = active and (not in_use or in_use.chosen != in_use.primary)
     has_default = identify_agent(mover) in STOCK_AGENTS and not is_overruled
     for node, values in read_on_all_nodes(cib, mover).items():
         keys = STOCK_AGENTS.get(identify_agent(mover), ())
         if (named := next((values[key] for key in keys if key in values), ip)) != ip:
-            yield f"{name} moves {named} on {node}, but the arbiter has {ip} for all nodes."
+            message = f"{name} moves {named} on {node}, but the arbiter has {ip} for all nodes."
+            yield refuse("Floating IP", message)
         listed = values.get("routing_table", "").replace(",", " ").split()
         if tables is not None and (unknown := sorted(set(listed) - set(tables.split(",")))):
             options = " ".join(f"--route-table {each}" for each in unknown)
-            yield (
-                f"{name} changes the route in {', '.join(unknown)}, but the arbiter does not. Run "
-                f"`eip-arbiter join` with --address {ip} {options}, and wait a minute."
+            yield refuse(
+                "Route tables",
+                f"{name} changes the route in {', '.join(unknown)}, but the arbiter does not.",
+                f"Run `eip-arbiter join` with --address {ip} {options}, and wait a minute.",
             )
-        if problem := _compare_private_ip(node, values, followed, status, has_default=has_default):
-            yield f"{name} {problem}"
+        wanted, known = values.get("private_ip_address", ""), status.private_ips.get(node)
+        if known:
+            wanted = wanted or (known.primary if has_default else "")
+            for problem, advice in _compare_private_ip(node, wanted, followed, known):
+                yield refuse("Private IP", f"{name} {problem}", advice)
+        elif wanted:
+            yield wait_for(
+                "Private IP",
+                f"The arbiter has no report from {node}, so setup cannot compare the private IP "
+                f"{wanted} with the arbiter's.",
+                f"Run on {node}: eip-agent doctor",
+            )
 
 
 def _list_saved_mismatches(
-    cib: ET.Element, original: ET.Element, followed: str, status: Mapping[str, Any]
-) -> Iterator[str]:
+    cib: ET.Element, original: ET.Element, followed: str, status: FollowedStatus
+) -> Iterator[Finding]:
     """Yield each private IP that a replaced mover named, and that the arbiter does not use.
 
     The other parameters can have changed on purpose since setup, and `setup --leave` updates them.
     """
+    doubt = (
+        f"If the saved definition of {original.get('id')} is outdated, see "
+        f"{SAVED_DEFINITION_SECTION}. That definition"
+    )
     for node, values in read_on_all_nodes(cib, original).items():
-        if node in (status.get("private_ips") or {}) and (
-            problem := _compare_private_ip(node, values, followed, status, has_default=False)
-        ):
-            yield (
-                f"If the saved definition of {original.get('id')} is outdated, see "
-                f"{SAVED_DEFINITION_SECTION}. That definition {problem}"
-            )
+        if known := status.private_ips.get(node):
+            wanted = values.get("private_ip_address", "")
+            for problem, advice in _compare_private_ip(node, wanted, followed, known):
+                yield warn("Private IP", f"{doubt} {problem}", advice)
 
 
 def read_on_all_nodes(cib: ET.Element, primitive: ET.Element) -> dict[str, dict[str, str]]:
@@ -132,33 +141,22 @@ def read_on_all_nodes(cib: ET.Element, primitive: ET.Element) -> dict[str, dict[
 
 
 def _compare_private_ip(
-    node: str,
-    values: Mapping[str, str],
-    followed: str,
-    status: Mapping[str, Any],
-    *,
-    has_default: bool,
-) -> str:
-    """Return how a mover's private IP on a node differs from the arbiter's, or "".
+    node: str, wanted: str, followed: str, known: PrivateIps
+) -> Iterator[tuple[str, str]]:
+    """Yield a phrase and a remediation if a mover's private IP differs from the arbiter's.
 
-    With `has_default`, a mover without the parameter uses the primary private IP.
+    If `wanted` is "", any private IP will do.
     """
-    named, known = values.get("private_ip_address"), (status.get("private_ips") or {}).get(node)
-    if known is None:
-        if named:
-            raise NotReadyError(
-                f"The arbiter has no report from {node}, so setup cannot compare the private IP "
-                f"{named} with the arbiter's. Run on {node}: eip-agent doctor"
-            )
-        return ""
-    wanted = named or (known["primary"] if has_default else known["chosen"] or known["primary"])
-    if wanted == known["chosen"]:
-        return ""
-    return (
-        f"maps the Elastic IP to {wanted} on {node}, but the arbiter uses "
-        f"{known['chosen'] or 'no private IP'}. If that is right, set private_ip_address as in "
-        "CHANGING A PARAMETER in man eip-agent. Otherwise, set a tag, which takes effect within a "
-        "minute. Run on your "
-        f"workstation, with ec2:CreateTags: aws ec2 create-tags --resources {known['instance_id']} "
-        f"--tags Key={TAG_PRIVATE_IP_PREFIX}{followed},Value={wanted}"
-    )
+    wanted = wanted or known.chosen or known.primary
+    if wanted != known.chosen:
+        problem = (
+            f"maps the Elastic IP to {wanted} on {node}, but the arbiter uses "
+            f"{known.chosen or 'no private IP'}. If that is right, set private_ip_address as in "
+            "CHANGING A PARAMETER in man eip-agent. Otherwise, set a tag, which takes effect "
+            "within a minute."
+        )
+        advice = (
+            "Run on your workstation, with ec2:CreateTags: aws ec2 create-tags --resources "
+            f"{known.instance_id} --tags Key={TAG_PRIVATE_IP_PREFIX}{followed},Value={wanted}"
+        )
+        yield problem, advice
