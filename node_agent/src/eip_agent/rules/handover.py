@@ -7,7 +7,7 @@ that starts later would see each step immediately, however long ago it happened.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection
 from typing import NamedTuple
 
 from eip_contract.history import Milestone
@@ -18,8 +18,6 @@ from eip_agent.cluster import Cluster, Service
 
 WHILE_SERVING = frozenset({Milestone.SERVED, Milestone.DISABLED})
 """The steps that show no outage."""
-_FAILURE_SECONDS = 5.0
-"""How far a recorded failure can be from the start of an interruption that it has caused."""
 
 
 class Holder(NamedTuple):
@@ -29,17 +27,19 @@ class Holder(NamedTuple):
         name: The holder's name in Pacemaker.
         state: The state of the service there.
         is_lost: Whether the holder is unreachable.
+        has_failed: Whether a part has failed there, and the service has not run since.
     """
 
     name: str
     state: ServiceState
     is_lost: bool
+    has_failed: bool
 
 
 def list_steps(
-    cluster: Cluster, service: Service, holder: Holder, seen: Mapping[Milestone, float], now: float
+    cluster: Cluster, service: Service, holder: Holder, seen: Collection[Milestone]
 ) -> set[Milestone]:
-    """Return the steps so far. `seen` has the age of each earlier one, and `now` is a Unix time."""
+    """Return the steps so far, given the earlier ones."""
     if cluster.state == NodeState.OFFLINE:
         return {*seen, Milestone.LOST} if seen and holder.name == cluster.node_name else set()
     if not cluster.is_joined or holder.state == ServiceState.UNKNOWN:
@@ -56,15 +56,13 @@ def list_steps(
     if not seen or (is_elsewhere and holder.name != cluster.node_name):
         return set()
     # Pacemaker shows the service as stopped on every node that is not a member.
-    was_lost = not seen.keys().isdisjoint((Milestone.LOST, Milestone.UNCLEAN))
+    was_lost = Milestone.LOST in seen or Milestone.UNCLEAN in seen
     is_visible = not (holder.is_lost or is_unclean or was_lost)
     is_stopping = holder.state == ServiceState.STOPPING
-    began_at = now - max(seen.get(Milestone.STOPPING, 0), seen.get(Milestone.STOPPED, 0))
-    failures = service.failures.get(holder.name, ())
     steps = {
         Milestone.LOST: holder.is_lost,
-        Milestone.FAILED: is_visible
-        and any(abs(each.failed_at - began_at) < _FAILURE_SECONDS for each in failures),
+        Milestone.FAILED: is_visible and holder.has_failed,
+        Milestone.LOOPED: holder.state == ServiceState.CRASHING,
         Milestone.STOPPING: is_visible and is_stopping and Milestone.STOPPED not in seen,
         Milestone.STOPPED: is_visible and not is_stopping,
         Milestone.UNCLEAN: is_unclean,
