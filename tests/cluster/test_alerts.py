@@ -14,6 +14,7 @@ from dataclasses import replace
 from tests.cluster.harness.cluster import Cluster
 from tests.cluster.harness.scenario import ONE_FENCED_MOVE, ONE_MOVE, scenario
 from tests.cluster.harness.services.web import SlowService
+from tests.support.real_cluster.alerts import observe_with_reconciler
 from tools.lab.limits import Limit
 from tools.lab.mailbox import Mailbox
 
@@ -23,16 +24,6 @@ REPORT_SECONDS = Limit.HEARTBEAT.seconds + MARGIN_SECONDS
 CRASH_LOOP_SECONDS = 150
 CRASH_LOOP_MONITOR_SECONDS = 30
 HEALTHY_SECONDS = 600
-
-
-def observe_with_reconciler(cluster: Cluster, seconds: float) -> list[str]:
-    """Run the reconciler often, so that a wrong alert needs no full minute. Return the states."""
-    deadline, states = time.monotonic() + seconds, []
-    while time.monotonic() < deadline:
-        cluster.observe(Limit.HEARTBEAT.seconds)
-        cluster.run_reconciler()
-        states.append(cluster.read_status()["state"])
-    return states
 
 
 def expect_no_down_status(cluster: Cluster) -> None:

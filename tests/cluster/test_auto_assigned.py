@@ -10,7 +10,7 @@ import time
 
 from tests.cluster.harness.cluster import Cluster
 from tests.cluster.harness.scenario import ONE_MOVE, scenario
-from tests.cluster.test_partitions import merge, partition_until_cluster_reacts
+from tests.support.real_cluster.partitions import merge, partition_until_cluster_reacts
 
 
 @scenario("auto-assigned", downtime_seconds=20, moves=2, restarts=2)

@@ -9,8 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 from tests.cluster.harness.cluster import Cluster
 from tests.cluster.harness.scenario import ONE_MOVE, scenario
-from tests.cluster.test_emails import wait_for_email
 from tests.docs.pages import read_blocks
+from tests.support.real_cluster.emails import wait_for_email
 from tools.lab.deployment import CLUSTER_ID
 from tools.lab.mailbox import Mailbox
 

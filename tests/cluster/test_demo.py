@@ -18,8 +18,8 @@ import pytest
 
 from tests import ROOT
 from tests.cluster.harness.terminal import find_install_command
-from tests.cluster.test_sandbox import is_alive, list_process_tree
 from tests.docs.pages import read_blocks
+from tests.support.real_cluster.sandbox import is_alive, list_process_tree
 from tools.lab.__main__ import main
 from tools.lab.cluster import sandbox
 

@@ -10,9 +10,9 @@ import pytest
 from tests.cluster.harness.cluster import Cluster
 from tests.cluster.harness.procedures import Procedure
 from tests.cluster.harness.scenario import ONE_MOVE, scenario
-from tests.cluster.test_emails import NGINX_CONFIG
-from tests.cluster.test_tutorial import open_terminal
 from tests.docs.pages import read_blocks
+from tests.support.real_cluster.emails import NGINX_CONFIG
+from tests.support.real_cluster.tutorial import open_terminal
 from tools.lab.cluster.protocol import ClusterError
 from tools.lab.deployment import CLUSTER_ID
 

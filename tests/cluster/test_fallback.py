@@ -13,7 +13,7 @@ import pytest
 from tests.cluster.harness.cluster import Cluster
 from tests.cluster.harness.faults import INJECTORS
 from tests.cluster.harness.scenario import ONE_FENCED_MOVE, ONE_MOVE, scenario
-from tests.cluster.test_partitions import (
+from tests.support.real_cluster.partitions import (
     merge,
     merge_without_late_attributes,
     partition_until_cluster_reacts,

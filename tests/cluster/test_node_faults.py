@@ -6,8 +6,8 @@ import time
 
 from tests.cluster.harness.procedures import expect_starts, leave, migrate
 from tests.cluster.harness.scenario import scenario
-from tests.cluster.test_late_ip import add_media_server, wait_until_ip_is_advertised
-from tests.cluster.test_order import move_with_pacemaker
+from tests.support.real_cluster.late_ip import add_media_server, wait_until_ip_is_advertised
+from tests.support.real_cluster.order import move_with_pacemaker
 
 WAIT_SECONDS = 20
 """How long a start waits if it never learns of the IP's arrival."""

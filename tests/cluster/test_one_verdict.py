@@ -17,7 +17,7 @@ from tests.cluster.harness.procedures import (
 )
 from tests.cluster.harness.scenario import scenario
 from tests.cluster.harness.verdicts import expect_risk, follow_acceptance, list_failures
-from tests.cluster.test_change_private_ips import add_second_ip
+from tests.support.real_cluster.change_private_ips import add_second_ip
 from tools.lab.deployment import CLUSTER_ID
 
 FAILURES = {

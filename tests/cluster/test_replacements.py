@@ -16,7 +16,7 @@ from tests.cluster.harness.procedures import (
 )
 from tests.cluster.harness.scenario import scenario
 from tests.cluster.harness.terminal import Terminal
-from tests.cluster.test_migration import read_configuration
+from tests.support.real_cluster.migration import read_configuration
 from tools.lab.cluster.network import AWS_INTERFACE
 
 FROM_OVERLAY_AGENT = {"migrates_from": "aws-vpc-move-ip"}

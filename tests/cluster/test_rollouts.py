@@ -15,16 +15,16 @@ from eip_agent import __version__
 
 from tests.cluster.harness.cluster import Cluster
 from tests.cluster.harness.scenario import ONE_MOVE, scenario
-from tests.cluster.test_migration import join
-from tests.cluster.test_terraform_and_ansible import (
+from tests.deploy.releases import build_from, clone_working_tree
+from tests.support.ansible import PROGRAMS_BY_AGE
+from tests.support.real_cluster.migration import join
+from tests.support.real_cluster.terraform_and_ansible import (
     NEXT_VERSION,
     TRIAL,
     Workstation,
     expect_version,
 )
-from tests.cluster.test_upgrade import run_cli
-from tests.deploy.releases import build_from, clone_working_tree
-from tests.support.ansible import PROGRAMS_BY_AGE
+from tests.support.real_cluster.upgrade import run_cli
 from tools.lab.deployment import CLUSTER_ID
 
 pytestmark = pytest.mark.timeout(1800)

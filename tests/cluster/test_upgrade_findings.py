@@ -9,9 +9,17 @@ from tests.cluster.harness.procedures import Procedure
 from tests.cluster.harness.renames import NEW_NAME, rename_followed_resource
 from tests.cluster.harness.scenario import scenario
 from tests.cluster.harness.verdicts import expect_risk
-from tests.cluster.test_footprint import IDLE_MINUTES, MAX_RESIDENT_MB, WARM_UP_SECONDS, Meter
-from tests.cluster.test_rename_overlay_agent import previous, upgrade  # noqa: F401
-from tests.cluster.test_upgrade import (
+from tests.support.real_cluster.footprint import (
+    IDLE_MINUTES,
+    MAX_RESIDENT_MB,
+    WARM_UP_SECONDS,
+    Meter,
+)
+from tests.support.real_cluster.rename_overlay_agent import (
+    previous,  # noqa: F401
+    upgrade,
+)
+from tests.support.real_cluster.upgrade import (
     cluster,  # noqa: F401
     deploy,
     fail_over,
@@ -20,7 +28,7 @@ from tests.cluster.test_upgrade import (
     roll_back_agents,
     set_up_previous_release,
 )
-from tests.cluster.test_upgrade_replacements import expect_no_effect
+from tests.support.real_cluster.upgrade_replacements import expect_no_effect
 from tools.lab.deployment import CLUSTER_ID
 
 

@@ -12,10 +12,10 @@ from eip_arbiter.aws.dynamodb import DynamoDbStore
 
 from tests.deploy.emulator import Emulator, remove_unsupported_alarms, start_ministack
 from tests.deploy.releases import PREVIOUS_VERSION, export_previous_release
-from tests.deploy.test_deploy import NAME, call_api, check, edit_temporarily
 from tests.docs.pages import read_blocks, split_commands
 from tests.support.aws_cli import SYSTEM_PATH, install_current_model
 from tests.support.builders import address, node
+from tests.support.deploy.stack import NAME, call_api, check, edit_temporarily
 from tests.support.stack_updates import prepare_rollback
 from tools.source_tree import copy_project
 

@@ -13,7 +13,8 @@ import pytest
 from eip_contract.tags import TAG_CLUSTER
 
 from tests.deploy.terraform import Terraform
-from tests.deploy.test_terraform_clusters import (
+from tests.support.cluster_driver import Cluster
+from tests.support.deploy.terraform_clusters import (
     apply,
     configure,
     declare,
@@ -21,7 +22,6 @@ from tests.deploy.test_terraform_clusters import (
     read_tags,
     terraform,
 )
-from tests.support.cluster_driver import Cluster
 from tests.support.stack_fixtures import (
     NewCluster,
     aws,

@@ -8,9 +8,8 @@ from typing import Any
 from eip_arbiter_cli.client.errors import ExitCode
 from eip_contract.tags import get_tags
 
-from tests.iam.test_service_control_policy import scp
-from tests.integration.cli.test_fallback import read_policies
-from tests.integration.cli.test_onboarding import (
+from tests.support.cli.fallback import read_policies
+from tests.support.cli.onboarding import (
     ec2,
     fake_installer,
     join_args,
@@ -22,6 +21,7 @@ from tests.integration.cli.test_onboarding import (
 from tests.support.cli_fixtures import Run
 from tests.support.cluster_driver import Cluster
 from tests.support.iam.evaluator import ACCOUNT, Request, evaluate
+from tests.support.iam.service_control_policy import scp
 from tests.support.stack_fixtures import NewCluster
 
 __all__ = ["fake_installer", "mixed", "scp", "web"]

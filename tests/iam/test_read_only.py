@@ -18,16 +18,13 @@ from eip_arbiter_cli.client import errors
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 
 from tests import ROOT
-from tests.iam import test_routes
-from tests.iam.test_least_privilege import (
-    FUNCTIONS,
-    get_granted_actions,
-    policies,
-    requests,
-)
 from tests.support.cli_fixtures import Run
 from tests.support.cluster_driver import Cluster
 from tests.support.iam.evaluator import Request, evaluate
+from tests.support.iam.least_privilege import FUNCTIONS, get_granted_actions, policies, requests
+from tests.support.iam.routes import CHANGE_ACTIONS, TAGGED
+from tests.support.iam.routes import TABLE as ROUTE_TABLE
+from tests.support.iam.routes import policies as route_policies
 from tools.lab.emulator import wire
 from tools.lab.emulator.cloud import AwsEmulator
 
@@ -134,7 +131,7 @@ def test_reader_may_invoke_only_the_read_only_function(aws: AwsEmulator) -> None
 def test_read_only_policies_allow_no_change_even_with_overlay_ips_in_a_shared_vpc(
     aws: AwsEmulator, owner: str, other_actions: set[str]
 ) -> None:
-    documents = test_routes.policies(owner)
+    documents = route_policies(owner)
     granted = get_granted_actions(documents)
     reads = {a for a in granted if re.search(":(BatchGet|Describe|Get|List|Query)", a)}
     assert granted - reads == other_actions
@@ -152,9 +149,7 @@ def test_read_only_policies_allow_no_change_even_with_overlay_ips_in_a_shared_vp
         "ec2:CreateTags",
     )
     changes = [request for action in writes for request in requests(aws, action)]
-    changes += [
-        Request(a, test_routes.TABLE, test_routes.TAGGED) for a in test_routes.CHANGE_ACTIONS
-    ]
+    changes += [Request(a, ROUTE_TABLE, TAGGED) for a in CHANGE_ACTIONS]
     assert set(evaluate([(documents, change) for change in changes])) == {"ImplicitlyDenied"}
 
 

@@ -1,32 +1,25 @@
 """Tests that the example service control policy stops forged input, but no legitimate caller."""
 
+# ruff: noqa: F811 - the parameters are imported fixtures
+
 from __future__ import annotations
 
-import json
 from dataclasses import replace
 from typing import Any
 
-import pytest
-
-from tests import ROOT
 from tests.support.iam.evaluator import ACCOUNT, ALLOW_ALL, Request, evaluate
+from tests.support.iam.service_control_policy import (
+    DEPLOYER,
+    OPERATOR,
+    OTHER,
+    READER,
+    scp,  # noqa: F401
+)
 from tools.lab.emulator.cloud import AwsEmulator
 
-OPERATOR, READER, DEPLOYER, OTHER = (
-    f"arn:aws:iam::{ACCOUNT}:role/{name}" for name in ("operator", "reader", "deployer", "other")
-)
 INVOKE, INVOKE_URL = "lambda:InvokeFunction", "lambda:InvokeFunctionUrl"
 INSTANCE = {"ec2:SourceInstanceARN": f"arn:aws:ec2:eu-central-1:{ACCOUNT}:instance/i-1"}
 VIA_URL = "lambda:InvokedViaFunctionUrl"
-
-
-@pytest.fixture
-def scp(aws: AwsEmulator) -> Any:
-    text = (ROOT / "examples/service-control-policy.json").read_text()
-    text = text.replace("OPERATOR_ROLE_ARN", OPERATOR).replace("DEPLOYMENT_ROLE_ARN", DEPLOYER)
-    text = text.replace("READ_ONLY_ROLE_ARN", READER)
-    text = text.replace("ARBITER_ROLE_ARN", aws.stack.resources["ArbiterRole"].attributes["Arn"])
-    return json.loads(text.replace("STACK_NAME", aws.context.name))
 
 
 def build_request(

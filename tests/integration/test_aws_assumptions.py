@@ -24,7 +24,7 @@ from eip_arbiter.ports import Ec2Error
 from eip_contract.address import ElasticIp, Phase
 from eip_contract.report import ReportRejected
 
-from tests.integration.arbitration.test_function_url import send_report
+from tests.support.arbiter.function_url import send_report
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import Invocations
 from tests.support.local_arbiter import LocalArbiter

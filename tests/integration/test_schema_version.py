@@ -19,8 +19,8 @@ from eip_arbiter.dashboard.pages import Dashboard
 from eip_contract.report import REPORT_VERSION, SchemaVersionError
 from eip_contract.state_item import TABLE_VERSION, to_attribute
 
-from tests.integration.arbitration.test_function_url import call_url
-from tests.integration.arbitration.test_instance_states import change_instance_state
+from tests.support.arbiter.function_url import call_url
+from tests.support.arbiter.instance_states import change_instance_state
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import messages
 from tests.support.lambda_context import FakeLambdaContext

@@ -9,8 +9,8 @@ import pytest
 from eip_arbiter import __version__
 
 from tests.deploy.releases import OLDEST_VERSION, PREVIOUS_VERSION, export_previous_release
-from tests.integration.arbitration.test_function_url import send_report
-from tests.integration.test_resource_policies import OFF, is_denied, list_forgeries, list_writes
+from tests.support.arbiter.function_url import send_report
+from tests.support.arbiter.resource_policies import OFF, is_denied, list_forgeries, list_writes
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import Invocations
 from tests.support.local_arbiter import LocalArbiter

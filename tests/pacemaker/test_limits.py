@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 from eip_agent.finding import Level
 
-from tests.pacemaker.doctor.test_checks import assert_only, load, run_checks
-from tests.pacemaker.setup.test_setup import AWSEIP, WEB, assert_refused, group, kill_setup
+from tests.support.agent.doctor_checks import assert_only, load, run_checks
 from tests.support.agent.offline_cluster import OfflineCluster
 from tests.support.agent.setup_cluster import IP, FakeCluster
+from tests.support.agent.setup_examples import AWSEIP, WEB, assert_refused, group, kill_setup
 
 AT_THE_LIMITS = [f"{number:x>64}" for number in range(14)]
 PAST_A_LIMIT = pytest.mark.parametrize(

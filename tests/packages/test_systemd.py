@@ -18,8 +18,8 @@ from eip_arbiter_cli.provision import installer
 
 from tests import ROOT
 from tests.packages.conftest import Packages
-from tests.packages.test_lifecycle import CONFIG
 from tests.support.agent import inspecting_proxy
+from tests.support.agent.packages import CONFIG
 from tests.support.prerequisites import require
 from tools.lab.systemd_container import SYSTEMD, SystemdContainer, build_install_script
 

@@ -12,11 +12,11 @@ from tests.simulation.episodes import run_scenario
 from tests.simulation.faults import Fault
 from tests.simulation.model.pacemaker import Options
 from tests.simulation.plans import Plan
+from tests.support.simulation.arbiter_outage import PARTITION
 
 pytestmark = pytest.mark.slow
 
 PLAN = Plan(options=Options(token_seconds=3.0))
-PARTITION = Fault("partition", at=1.0, seconds=40.0)
 
 
 @pytest.mark.parametrize(

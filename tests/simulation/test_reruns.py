@@ -13,8 +13,8 @@ from tests import ROOT
 from tests.simulation.episodes import run
 from tests.simulation.faults import Fault
 from tests.simulation.plans import Plan, make_plan
+from tests.support.health.control_plane_noise import assert_unchanged
 from tests.support.noise import VARIANTS, Noise
-from tests.unit.messages.test_control_plane_noise import assert_unchanged
 
 pytestmark = [pytest.mark.nightly, pytest.mark.timeout(600), pytest.mark.slow]
 

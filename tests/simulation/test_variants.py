@@ -10,8 +10,8 @@ from tests.simulation.episodes import run_scenario
 from tests.simulation.faults import KINDS, Effect, Fault
 from tests.simulation.model.pacemaker import Options
 from tests.simulation.plans import OUTAGE_SECONDS, Plan
-from tests.simulation.test_arbiter_outage import PARTITION
-from tests.simulation.test_witness import FAILED_START
+from tests.support.simulation.arbiter_outage import PARTITION
+from tests.support.simulation.witness import FAILED_START
 
 pytestmark = pytest.mark.nightly
 

@@ -10,15 +10,10 @@ from tests.simulation.episodes import run_scenario
 from tests.simulation.faults import Fault
 from tests.simulation.model.pacemaker import Options
 from tests.simulation.plans import Plan
+from tests.support.simulation.witness import FAILED_START
 from tools.lab.limits import Limit
 
 DEAD_TARGET = Fault("dead_agent", 0, math.inf, node=1)
-FAILED_START = (
-    Fault("delayed_reports", 0, 45, node=0, amount=0.5),
-    Fault("broken_service", 0, 45, node=1),
-    Fault("standby_mode", 3, 42, node=0),
-)
-"""The active node sees the service start on n2. Its report arrives after that start has failed."""
 
 
 @pytest.mark.slow

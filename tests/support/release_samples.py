@@ -12,7 +12,7 @@ from typing import Any
 from eip_agent import __version__
 
 from tests import ROOT
-from tests.integration.store.test_stored_formats import CHECK_ITEM, HISTORY_ENTRY, STATE_ITEM
+from tests.support.arbiter.stored_formats import CHECK_ITEM, HISTORY_ENTRY, STATE_ITEM
 from tests.support.public_names import list_public_names
 from tests.support.stored_samples import build_stored_samples
 

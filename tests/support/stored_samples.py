@@ -18,7 +18,7 @@ from eip_agent.setup.swap import definitions, edits
 from eip_contract.state_item import decode_state
 
 from tests import ROOT
-from tests.integration.store.test_stored_formats import STATE_ITEM
+from tests.support.arbiter.stored_formats import STATE_ITEM
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import Invocations
 from tools.lab.emulator.assumptions import INSTANT

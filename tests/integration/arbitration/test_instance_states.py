@@ -7,30 +7,18 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Any
 
 import pytest
 
+from tests.support.arbiter.instance_states import change_instance_state
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import list_reasons
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import LocalReconciler
 from tests.support.stack_fixtures import needs_dynamodb
 from tools.lab.emulator.cloud import AwsEmulator
-from tools.lab.emulator.runtime import Invocation
 
 pytestmark = pytest.mark.usefixtures("each_store")
-
-
-def change_instance_state(cluster: Cluster, node: str, *states: str) -> list[Invocation]:
-    """Put an instance into the last of `states`, and return the invocation for each state."""
-    instance = cluster.instance(node)
-    cluster.aws.set_instance_state(instance, states[-1])
-
-    def is_event_for(state: str) -> Callable[[Any], bool]:
-        return lambda payload: payload.get("detail") == {"instance-id": instance, "state": state}
-
-    return [cluster.invocations.wait(is_event_for(state))[0] for state in states]
 
 
 @pytest.mark.slow_after_first

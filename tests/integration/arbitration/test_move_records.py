@@ -6,7 +6,7 @@ import pytest
 from eip_arbiter.arbitration.notifications import ADDRESS_MOVED
 from eip_contract.address import Phase
 
-from tests.integration.arbitration.test_fallback import Web, both_kinds, web
+from tests.support.arbiter.fallback import Web, both_kinds, web
 from tests.support.stack_fixtures import needs_dynamodb
 
 pytestmark = pytest.mark.usefixtures("each_store")

@@ -16,6 +16,7 @@ from eip_arbiter.ports import Committed
 from eip_contract.address import ElasticIp, Phase
 from eip_contract.state import ClusterState
 
+from tests.support.arbiter.races import InterceptingProvider, long_running
 from tests.support.cluster_driver import Cluster
 from tests.support.fake_telemetry import FakeTelemetry
 from tests.support.invocations import list_reasons
@@ -191,32 +192,6 @@ def test_nodes_that_register_concurrently_are_all_registered(
     assert cluster.snapshot.version >= 5
 
 
-class InterceptingProvider:
-    """An Elastic IP provider that runs a callback during the first association.
-
-    The callback runs immediately after the EC2 call or, if `slow` is set, before the call.
-    """
-
-    def __init__(
-        self, local: LocalArbiter, callback: Callable[[], object], *, slow: bool = False
-    ) -> None:
-        self._local, self._callbacks, self._slow = local, [callback], slow
-
-    def associate(self, *arguments: Any, trust_describe: bool = False) -> str:
-        callback = self._callbacks.pop() if self._callbacks else lambda: None
-        if self._slow:
-            callback()
-        association_id = self._local.arbiter.providers[ElasticIp.kind].associate(
-            *arguments, trust_describe=trust_describe
-        )
-        if not self._slow:
-            callback()
-        return association_id
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._local.arbiter.providers[ElasticIp.kind], name)
-
-
 def move_back_to_n1(local: LocalArbiter, cluster: Cluster) -> None:
     """Let n2 give up during its move, and let n1 claim the IP after the deadline of that move."""
     local.deliver(cluster.stands_by("n2"))
@@ -311,11 +286,6 @@ def test_node_that_loses_its_tag_during_a_move_stays_until_the_move_settles(
     local.deliver(cluster.claims("n2", incarnation=3), after_seconds=60)
     assert cluster.address.decision.holder is None
     assert cluster.instance("n2") not in cluster.snapshot.nodes
-
-
-def long_running(local: LocalArbiter) -> Arbiter:
-    """Return an arbiter that, like that of the per-minute check, can outlast a move's deadline."""
-    return local.arbiter.for_invocation(local.timeouts_ms["Reconciler"])
 
 
 @pytest.mark.slow_after_first

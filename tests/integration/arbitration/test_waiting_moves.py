@@ -11,7 +11,7 @@ import pytest
 from eip_arbiter.dashboard.pages import Dashboard
 from eip_contract.address import ElasticIp, Phase
 
-from tests.integration.arbitration.test_races import InterceptingProvider, long_running
+from tests.support.arbiter.races import InterceptingProvider, long_running
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import LocalReconciler

@@ -12,8 +12,8 @@ from eip_arbiter.decision.liveness import shutdown_state
 from eip_arbiter_cli.client.errors import ExitCode
 
 from tests import ROOT
-from tests.integration.cli.test_manual_move import run_aws_cli
-from tests.integration.cli.test_onboarding import fake_installer, join_args, reset_setup
+from tests.support.cli.manual_move import run_aws_cli
+from tests.support.cli.onboarding import fake_installer, join_args, reset_setup
 from tests.support.cli_fixtures import Run
 from tests.support.cluster_driver import Cluster
 from tests.support.local_reconciler import LocalReconciler

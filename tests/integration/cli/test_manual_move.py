@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-import os
 import re
-import shlex
-import shutil
-import subprocess
 from string import Template
 
 import pytest
 
 from tests import ROOT
+from tests.support.cli.manual_move import run_aws_cli
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
-from tests.support.prerequisites import require
 
 pytestmark = pytest.mark.slow
 
@@ -49,16 +45,3 @@ def test_manually_moved_ip_stays_on_the_target_and_is_recorded_in_the_history(
     assert (cluster.holder, cluster.world.holder()) == ("n2", "n2")
     assert {move.to_instance for move in cluster.moves()[move_count:]} <= {cluster.instance("n2")}
     assert "its instance metadata already shows the IP" in str(cluster.history("grant"))
-
-
-def run_aws_cli(cluster: Cluster, command: str) -> None:
-    """Run an AWS CLI command as an operator with EC2 permissions."""
-    require("awscli", available=shutil.which("aws") is not None)
-    key, secret = cluster.aws.credentials("lab")[:2]
-    credentials = {"AWS_ACCESS_KEY_ID": key, "AWS_SECRET_ACCESS_KEY": secret}
-    subprocess.run(
-        [*shlex.split(command), "--endpoint-url", cluster.aws.endpoint_url],
-        env={"PATH": os.environ["PATH"], "HOME": "/", **credentials},
-        check=True,
-        timeout=60,
-    )

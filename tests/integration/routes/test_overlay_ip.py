@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
-from botocore.exceptions import ClientError
 from eip_contract.address import Phase
 
+from tests.support.arbiter.overlay_ip import deny_route_changes
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.stack_fixtures import NewCluster
@@ -69,23 +67,6 @@ def test_stale_describe_result_for_one_table_does_not_exclude_it_from_a_move(
     routing.deliver(cluster.claims("n2", lost=()))
     assert set(cluster.world.route_targets("eip").values()) == {"n2"}
     assert cluster.address.decision.phase is Phase.SETTLED
-
-
-def deny_route_changes(local: LocalArbiter, table: str) -> list[str]:
-    """Make EC2 deny changes to this table, and return a list that records each table called."""
-    called_tables: list[str] = []
-
-    def record_and_deny(params: dict[str, Any], **_kwargs: Any) -> None:
-        called_tables.append(params["RouteTableId"])
-        if params["RouteTableId"] == table:
-            error = {
-                "Error": {"Code": "UnauthorizedOperation", "Message": "no"},
-                "ResponseMetadata": {"HTTPStatusCode": 403},
-            }
-            raise ClientError(error, "ReplaceRoute")  # type: ignore[arg-type]
-
-    local.ec2.meta.events.register("provide-client-params.ec2.ReplaceRoute", record_and_deny)
-    return called_tables
 
 
 @pytest.mark.slow

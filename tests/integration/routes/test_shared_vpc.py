@@ -10,12 +10,7 @@ from eip_arbiter.health.checker import HealthChecker
 from eip_arbiter.ports import Ec2Error
 from eip_arbiter.reconciler.tags import is_outdated
 
-from tests.integration.routes.test_overlay_ip_errors import (
-    VIP,
-    build_reconciler,
-    fail_over,
-    route_to_n1,
-)
+from tests.support.arbiter.overlay_ip_errors import VIP, build_reconciler, fail_over, route_to_n1
 from tests.support.local_arbiter import LONG_TIMEOUTS
 from tests.support.stack_fixtures import enable_overlay_ips
 from tools.lab.emulator.shared_vpcs import OWNER, OWNER_ID, OWNER_ROLE, ROLE_SESSION

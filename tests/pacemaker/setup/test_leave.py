@@ -8,12 +8,19 @@ import subprocess
 
 import pytest
 from eip_agent.pacemaker import runner
-from eip_agent.setup import SetupError
 from eip_agent.setup.command import EXIT_FAILED, EXIT_OTHER_NODE
-from eip_agent.setup.probes import ec2_checks, peers
+from eip_agent.setup.probes import peers
 from eip_agent.setup.swap import parameters
 
-from tests.pacemaker.setup.test_setup import (
+from tests.support.agent.leaving import assert_still_set_up, deny_ec2, migrate
+from tests.support.agent.setup_cluster import (
+    IP,
+    NODES,
+    KilledError,
+    build_primitive,
+    describe_private_ips,
+)
+from tests.support.agent.setup_examples import (
     AWSEIP,
     EIP,
     LEAVE_STEPS,
@@ -23,13 +30,6 @@ from tests.pacemaker.setup.test_setup import (
     cluster,
     group,
 )
-from tests.support.agent.setup_cluster import (
-    IP,
-    NODES,
-    KilledError,
-    build_primitive,
-    describe_private_ips,
-)
 
 __all__ = ["cluster"]
 
@@ -38,28 +38,6 @@ SWAP_STEPS = 4
 WAY_OUT = "eip-agent setup --leave --no-restore"
 OTHER_IP = "203.0.113.11"
 SECOND = build_primitive("second", "heartbeat:awseip", elastic_ip=OTHER_IP)
-
-
-def migrate(cluster, *members):
-    """Set up a group, and return its configuration."""
-    cluster.start(group(*members))
-    assert cluster.run_setup() == 0
-    cluster.changes.clear()
-    return cluster.describe_configuration()
-
-
-def assert_still_set_up(cluster, configuration):
-    assert cluster.describe_configuration() == configuration
-    assert (cluster.enabled_agents, cluster.dummy_files) == (set(NODES), {("eip", "n1")})
-    assert cluster.actions == []
-
-
-def deny_ec2(monkeypatch, cluster, node):
-    def check(*_):
-        if cluster.node == node:
-            raise SetupError("lacks ec2:AssociateAddress")
-
-    monkeypatch.setattr(ec2_checks, "check", check)
 
 
 def kill_leave(cluster, step):

@@ -6,12 +6,17 @@ import subprocess
 
 import pytest
 
-from tests.pacemaker.setup.test_setup import EIP, WEB, cluster, group  # noqa: F401
 from tests.support.agent.setup_cluster import (
     IP,
     build_primitive,
     build_set,
     install_resource_agents,
+)
+from tests.support.agent.setup_examples import (
+    EIP,
+    WEB,
+    cluster,  # noqa: F401
+    group,
 )
 
 # ruff: noqa: F811 - the tests' parameter is the imported fixture

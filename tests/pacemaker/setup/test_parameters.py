@@ -12,7 +12,16 @@ from eip_agent.finding import Level
 from eip_agent.pacemaker import manager
 from eip_agent.setup.swap.parameters import read_parameters
 
-from tests.pacemaker.setup.test_setup import (
+from tests.support.agent.advice import find_last_command, follow
+from tests.support.agent.parameters import build_rules
+from tests.support.agent.setup_cluster import (
+    IP,
+    FakeCluster,
+    build_primitive,
+    build_set,
+    describe_private_ips,
+)
+from tests.support.agent.setup_examples import (
     AWSEIP,
     DATABASE,
     OVERLAY,
@@ -21,14 +30,6 @@ from tests.pacemaker.setup.test_setup import (
     follow_database,
     group,
 )
-from tests.pacemaker.test_advice import find_last_command, follow
-from tests.support.agent.setup_cluster import (
-    IP,
-    FakeCluster,
-    build_primitive,
-    build_set,
-    describe_private_ips,
-)
 
 SECONDARY_IPS = {"n1": "10.0.1.20", "n2": "10.0.2.20"}
 
@@ -36,15 +37,6 @@ SECONDARY_IPS = {"n1": "10.0.1.20", "n2": "10.0.2.20"}
 @pytest.fixture
 def cluster(tmp_path, monkeypatch):
     return FakeCluster(tmp_path, monkeypatch)
-
-
-def build_rules(name, values, score='score="1"'):
-    return "".join(
-        f"""<instance_attributes id="{node}" {score}><rule id="{node}-rule" score="INFINITY">
-        <expression id="{node}-name" attribute="#uname" operation="eq" value="{node}"/></rule>
-        <nvpair id="{node}-value" name="{name}" value="{value}"/></instance_attributes>"""
-        for node, value in values.items()
-    )
 
 
 def build_awseip(name, values):

@@ -11,9 +11,9 @@ from eip_agent.pacemaker.cib import CHECK_PREFIX, find_probed
 from eip_agent.setup.command import EXIT_FAILED, answer_check
 from eip_agent.setup.probes import ec2_checks, peers
 
-from tests.pacemaker.setup.test_leave import assert_still_set_up, deny_ec2, migrate
-from tests.pacemaker.setup.test_setup import AWSEIP, WEB, assert_refused, cluster, group
+from tests.support.agent.leaving import assert_still_set_up, deny_ec2, migrate
 from tests.support.agent.setup_cluster import KilledError
+from tests.support.agent.setup_examples import AWSEIP, WEB, assert_refused, cluster, group
 
 __all__ = ["cluster"]
 

@@ -4,7 +4,12 @@ from __future__ import annotations
 
 from eip_agent.setup.migrate import settling
 
-from tests.pacemaker.setup.test_setup import AWSEIP, WEB, cluster, group  # noqa: F401
+from tests.support.agent.setup_examples import (
+    AWSEIP,
+    WEB,
+    cluster,  # noqa: F401
+    group,
+)
 
 
 def test_every_real_setup_has_the_exit_status_of_the_wait(cluster, monkeypatch):  # noqa: F811

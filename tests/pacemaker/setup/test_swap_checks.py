@@ -4,7 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from tests.pacemaker.setup.test_setup import AWSEIP, WEB, assert_refused, cluster, group  # noqa: F401
+from tests.support.agent.setup_cluster import IP, build_primitive
+from tests.support.agent.setup_examples import (
+    AWSEIP,
+    DATABASE,
+    WEB,
+    assert_refused,
+    cluster,  # noqa: F401
+    follow_database,
+    group,
+)
 
 # ruff: noqa: F811 - the tests' parameter is the imported fixture
 
@@ -50,3 +59,28 @@ def test_leaving_has_the_same_check(cluster, capsys):
     assert cluster.run_setup() == 0
     add_default(cluster, "heartbeat", "awseip")
     assert_refused(cluster, capsys, "by-agent selects resources by their agent", leave=True)
+
+
+def test_one_run_names_three_independent_obstacles(cluster, capsys):
+    rival = build_primitive("rival", "custom:move-ip", address=IP)
+    cluster.start(group(AWSEIP, WEB) + rival + DATABASE, follow_database("service"))
+    add_default(cluster, "heartbeat", "awseip")
+    assert cluster.run_setup() == 1
+    heading, *lines = capsys.readouterr().err.splitlines()
+    obstacles = [line for line in lines if line.startswith("  - ")]
+    assert (heading, len(obstacles)) == ("Setup has found 3 obstacles:", 3)
+    for text, line in zip(("rival seems to move", "by-agent", "db"), obstacles, strict=True):
+        assert text in line
+    assert cluster.changes == []
+
+
+def test_one_run_of_leaving_names_all_obstacles(cluster, capsys):
+    cluster.start(group(AWSEIP, WEB))
+    assert cluster.run_setup() == 0
+    add_default(cluster, "heartbeat", "awseip")
+    cluster.broken_agents.add("awseip")
+    cluster.changes.clear()
+    assert cluster.run_setup(leave=True) == 1
+    error = capsys.readouterr().err
+    assert all(each in error for each in ("2 obstacles", "by-agent", "does not find the IP"))
+    assert cluster.changes == []

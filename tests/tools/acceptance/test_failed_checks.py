@@ -17,8 +17,8 @@ from unittest.mock import patch
 
 import pytest
 
+from tests.support.deploy.full_run import parse_statuses
 from tests.tools.acceptance.emulated_account import TIMING, EmulatedAccount
-from tests.tools.acceptance.test_full_run import parse_statuses
 from tools.acceptance.addresses import MAX_ASSOCIATE_SECONDS
 from tools.acceptance.checks import CHECKS, Check
 from tools.acceptance.deployment import AGENT_STATUS

@@ -8,6 +8,7 @@ from dataclasses import replace
 
 import pytest
 
+from tests.support.deploy.full_run import parse_statuses
 from tests.tools.acceptance.emulated_account import LAYOUT, TIMING, EmulatedAccount, SimulatedNodes
 from tools.acceptance.checks import CHECKS, Check
 from tools.acceptance.run import OVERLAY_IP, Run
@@ -17,11 +18,6 @@ pytestmark = [pytest.mark.nightly, pytest.mark.timeout(1500)]
 
 BOUNDARY = "arn:aws:iam::123456789012:policy/boundary"
 KEY = "arn:aws:kms:eu-central-1:123456789012:key/1234abcd"
-
-
-def parse_statuses(output: str) -> dict[str, str]:
-    """Return the status of each check in a report, by check ID."""
-    return {name: status for status, name in re.findall(r"(?m)^([a-z]+) +(\w+): ", output)}
 
 
 def select_checks(*ids: str) -> list[Check]:

@@ -7,7 +7,6 @@ clusters. Make the change compatible, or follow "Change a format" in CONTRIBUTIN
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +17,7 @@ from eip_contract.history import HistoryEntry
 from eip_contract.records import from_map, to_map
 from eip_contract.state_item import decode_state
 
+from tests.support.arbiter.released_formats import list_lost_paths
 from tests.support.stored_items import encode_sample_state
 
 RELEASES = sorted(Path(__file__).with_name("releases").glob("*.json"))
@@ -29,21 +29,6 @@ DROPPED_FROM_CHECK_ITEM = ("/result/seen_tags/", "/result/lost_tags/")
 @pytest.fixture(params=RELEASES, ids=lambda path: path.stem)
 def samples(request: pytest.FixtureRequest) -> Any:
     return json.loads(request.param.read_text())
-
-
-def list_values(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
-    """Yield the path and the value of each scalar and each empty container in a JSON value."""
-    if not value or not isinstance(value, (dict, list)):
-        yield path, value
-        return
-    for key, child in value.items() if isinstance(value, dict) else enumerate(value):
-        yield from list_values(child, f"{path}/{key}")
-
-
-def list_lost_paths(sample: Any, rewritten: Any) -> list[str]:
-    """Return the paths of a sample's values that are missing or changed. Added values are fine."""
-    kept = list(list_values(rewritten))
-    return [path for path, value in list_values(sample) if (path, value) not in kept]
 
 
 def test_samples_of_a_release_exist() -> None:

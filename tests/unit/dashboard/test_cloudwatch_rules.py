@@ -14,9 +14,9 @@ import pytest
 from eip_arbiter.dashboard.components import STYLE
 
 from tests import ROOT
+from tests.support.arbiter.dashboard_pages import ENTRIES, LONG_HISTORY
 from tests.support.dashboard_states import LONG_CLUSTER, STATES, build_fleet_with_long_names
 from tests.support.fake_fleet import ARN, build_dashboard, build_fleet, build_fleet_after_failover
-from tests.unit.dashboard.test_pages import ENTRIES, LONG_HISTORY
 
 ACTION = "cwdb-action"
 REQUESTS = {

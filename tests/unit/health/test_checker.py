@@ -8,7 +8,7 @@ from unittest.mock import Mock
 from eip_arbiter.health.checker import ClusterRecord, HealthChecker
 
 from tests.support.builders import NOW, POLICY, snapshot
-from tests.unit.health.test_problems import n1, n2
+from tests.support.health.problems import n1, n2
 
 
 def test_error_in_the_evaluation_makes_the_cluster_at_risk() -> None:

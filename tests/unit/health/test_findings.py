@@ -7,7 +7,7 @@ from eip_arbiter.health.models import AlertState, Assignment, CheckResult
 from eip_contract.findings import PEER_CODES, UNREACHABLE_CODES, FindingCode, NodeFinding
 from eip_contract.report import CheckCode
 
-from tests.unit.health.test_problems import assess, list_kinds, n1, n2
+from tests.support.health.problems import assess, list_kinds, n1, n2
 
 
 def with_finding(node, code, name="eip", **changes):

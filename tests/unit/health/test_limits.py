@@ -17,8 +17,8 @@ from eip_contract.state import LastReport, Node
 
 from tests.support import builders
 from tests.support.builders import N1, N2, NOW
+from tests.support.health.problems import assess, list_kinds, n1, n2
 from tests.unit.agent import harness
-from tests.unit.health.test_problems import assess, list_kinds, n1, n2
 
 LIMIT = "Pacemaker has 17 nodes, but the limit is 16"
 OTHERS = [f"a{number:02}" for number in range(MAX_NODES)]

@@ -8,7 +8,7 @@ import pytest
 from eip_contract.address import FailureKind
 
 from tests.support.builders import N2, NOW, POLICY
-from tests.unit.health.test_problems import (
+from tests.support.health.problems import (
     BANNED,
     DEAD_N1,
     LOST_N1,
@@ -19,8 +19,8 @@ from tests.unit.health.test_problems import (
     n1,
     n2,
 )
-from tests.unit.health.test_remediations import DOCTOR, STATUS
-from tests.unit.health.test_serving import ACTIVE_N2, IDLE_N1, MOVING
+from tests.support.health.remediations import DOCTOR, STATUS
+from tests.support.health.serving import ACTIVE_N2, IDLE_N1, MOVING
 
 JUST_GRANTED = {**MOVING, "changed_at_ms": NOW - 300}
 IN_PROGRESS = "A move of 203.0.113.10 to n2 is in progress."

@@ -19,7 +19,7 @@ from tests.support.builders import (
     snapshot,
     with_ec2_state,
 )
-from tests.unit.health.test_problems import DEAD_N1, LOST_N1, assess, n1, n2
+from tests.support.health.problems import DEAD_N1, LOST_N1, assess, n1, n2
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ from eip_contract.report import RequestProgress, RequestState, ResourceReport, R
 from eip_contract.state import ClusterState
 
 from tests.support.builders import N1, NOW, address, get_decision, resource, snapshot
-from tests.unit.health.test_problems import CHECKER, list_kinds, n1, n2
+from tests.support.health.problems import CHECKER, list_kinds, n1, n2
 
 RUNNING = resource(1, {"state": "started"}, for_ms=60_000)
 IDLE = resource(2, {}, for_ms=60_000)

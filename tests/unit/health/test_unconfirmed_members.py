@@ -10,7 +10,7 @@ from eip_contract.service import ServiceInstance, ServiceReport, ServiceState
 from eip_contract.state import Membership, Node
 
 from tests.support.builders import N1, N2, N3, PUBLIC_IP, with_ec2_state
-from tests.unit.health.test_problems import DISABLED, assess, n1, n2
+from tests.support.health.problems import DISABLED, assess, n1, n2
 
 JOINING = Membership((N1, N2), joining=(N3,))
 SILENT = n1(ago_ms=90_000), n2(ago_ms=90_000)

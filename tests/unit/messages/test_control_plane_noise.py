@@ -7,8 +7,7 @@ checks that the results vary between situations and that the noise reached the r
 from __future__ import annotations
 
 import itertools
-from collections.abc import Callable, Iterator
-from functools import cache
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -23,9 +22,9 @@ from eip_contract.report import RequestProgress, RequestState
 from eip_contract.state import ClusterState
 
 from tests.support.builders import N2, NOW, POLICY, address, snapshot
+from tests.support.health.control_plane_noise import assert_unchanged, get_baseline
+from tests.support.health.problems import CHECKER, DOWN, LOST_N1, SERVED, n1, n2
 from tests.support.noise import VARIANTS, Noise, rebuild, strip_text
-from tests.unit.health import test_problems as problem_examples
-from tests.unit.health.test_problems import CHECKER, LOST_N1, n1, n2
 from tests.unit.reasons.scenarios import load_scenarios
 
 pytestmark = pytest.mark.nightly
@@ -36,20 +35,6 @@ WORDINGS = {**VARIANTS, "empty": ""}
 @pytest.fixture(params=WORDINGS)
 def noise(request: pytest.FixtureRequest) -> Noise:
     return Noise(WORDINGS[request.param])
-
-
-@cache
-def get_baseline(compute: Callable[[], dict[str, Any]]) -> dict[str, Any]:
-    return compute()
-
-
-def assert_unchanged(compute: Callable[[], dict[str, Any]], noise: Noise, *records: str) -> None:
-    """Assert that noise changes no result, and that it replaced text in these record types."""
-    expected = get_baseline(compute)
-    with noise.install():
-        actual = compute()
-    assert [name for name in expected if actual[name] != expected[name]] == []
-    assert set(records) <= noise.replaced.keys()
 
 
 def compute_decisions() -> dict[str, Any]:
@@ -87,7 +72,7 @@ def test_end_of_a_failover_request_is_unchanged_by_noise(noise: Noise) -> None:
 
 
 def list_example_clusters() -> Iterator[tuple[str, ClusterState, CheckResult]]:
-    for name, (cluster, *_) in (problem_examples.DOWN | problem_examples.SERVED).items():
+    for name, (cluster, *_) in (DOWN | SERVED).items():
         last_check = CheckResult(
             {each.context.address.resource: each.findings for each in cluster.addresses}
         )

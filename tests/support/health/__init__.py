@@ -1,0 +1,1 @@
+"""The fixtures and examples that the tests of the health checks share."""

@@ -1,0 +1,1 @@
+"""The fixtures and examples that the scenarios on real clusters share."""
