@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import xml.etree.ElementTree as ET
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -37,6 +38,7 @@ class Swap:
         marker: The swap that must prove complete before any other command runs, if there is one.
         probes: The tests that must pass before anything is changed, by resource.
         other_nodes: The nodes that run resources whose agents must still be swapped.
+        definitions: The new definition of each primitive whose agent the commands change.
         first_node: The node on which the command must run before it can run here, or "".
     """
 
@@ -44,6 +46,7 @@ class Swap:
     marker: Marker | None = None
     probes: Mapping[str, Probe] = field(default_factory=dict)
     other_nodes: tuple[str, ...] = ()
+    definitions: Mapping[str, ET.Element] = field(default_factory=dict)
     first_node: str = ""
 
 
