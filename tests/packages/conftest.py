@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests import ROOT
+from tests.deploy.releases import PREVIOUS_VERSION, export_previous_release
 from tests.packages.overlay_container import OverlayContainer
 from tests.support.prerequisites import require
 
@@ -27,11 +28,13 @@ class Packages:
     sbom: Path
 
 
-def build_packages(folder: Path, version: str, python: str | Path = sys.executable) -> Packages:
+def build_packages(
+    folder: Path, version: str, python: str | Path = sys.executable, source: Path = ROOT
+) -> Packages:
     """Build all packages with the given version number and Python interpreter."""
     require("dpkg-deb", available=shutil.which("dpkg-deb") is not None)
     require("rpmbuild", available=shutil.which("rpmbuild") is not None)
-    script = ROOT / "node_agent/packaging/build.py"
+    script = source / "node_agent/packaging/build.py"
     result = subprocess.run(
         [python, script, "--version", version, folder],
         capture_output=True,
@@ -51,6 +54,12 @@ def packages(tmp_path_factory: pytest.TempPathFactory) -> Packages:
 @pytest.fixture(scope="session")
 def newer_packages(tmp_path_factory: pytest.TempPathFactory) -> Packages:
     return build_packages(tmp_path_factory.mktemp("newer"), "1.0.1")
+
+
+@pytest.fixture(scope="session")
+def previous_packages(tmp_path_factory: pytest.TempPathFactory) -> Packages:
+    source = export_previous_release(tmp_path_factory.mktemp("previous") / "source")
+    return build_packages(tmp_path_factory.mktemp("released"), PREVIOUS_VERSION, source=source)
 
 
 @pytest.fixture
