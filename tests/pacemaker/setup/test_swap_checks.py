@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import subprocess
+
 import pytest
 
 from tests.support.agent.setup_cluster import IP, build_primitive
@@ -29,6 +31,13 @@ def add_default(cluster, provider, agent):
 def test_cluster_without_probes_is_refused(cluster, capsys):
     cluster.start(group(AWSEIP, WEB), properties={"enable-startup-probes": "false"})
     assert_refused(cluster, capsys, "enable-startup-probes=false")
+    cluster.node = "n2"
+    assert_refused(cluster, capsys, "Run: crm_attribute --name enable-startup-probes --delete")
+    delete = "crm_attribute", "--name=enable-startup-probes", "--delete", "--node=n1"
+    subprocess.run([*delete, "--type=crm_config"], check=True)
+    cluster.settle()
+    cluster.node = "n1"
+    assert cluster.run_setup() == 0
 
 
 @pytest.mark.parametrize(("node", "score", "is_refused"), [("n1", "5", True), ("n2", "-5", False)])

@@ -19,9 +19,10 @@ def refusing() -> Iterator[list[str]]:
     try:
         with noting(obstacles):
             yield obstacles
-    except CommandError:
+    except CommandError as error:
         if not obstacles:
             raise
+        obstacles.append(str(error))
     unique = list(dict.fromkeys(obstacles))
     if len(unique) > 1:
         items = ("  - " + each.replace("\n", "\n    ") for each in unique)

@@ -95,7 +95,8 @@ def plan_leave(
         plan = plan.extend(_plan_removal(view.configuration.cib))
     stranded = [name for name in cluster.services if name not in plan.followed.values()]
     if stranded and plan.changes and not (allow_no_failover or no_restore):
-        message = _NO_FAILOVER_ERROR.format(names=", ".join(stranded))
+        causes = "".join(f"{x}.\n" for name in stranded if (x := cluster.services[name].error))
+        message = causes + _NO_FAILOVER_ERROR.format(names=", ".join(stranded))
         return plan.extend([refuse(FAILOVER_CHECK, message)])
     return plan.extend(
         warn(

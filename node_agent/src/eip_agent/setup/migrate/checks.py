@@ -84,7 +84,8 @@ def check_mover(
 def check_services(view: ClusterView, cluster: Cluster) -> Iterator[Finding]:
     """Yield each missing resource, and each exceeded limit unless setup must finish a swap."""
     for error in filter(None, (service.error for service in cluster.services.values())):
-        yield refuse("Resource", f"Cannot set up the cluster: {error}.", "Run: crm_mon -1r")
+        advice = "If the name is wrong, correct it with `eip-arbiter join`. Run: crm_mon -1r"
+        yield refuse("Resource", f"Cannot set up the cluster: {error}.", advice)
     if cluster.exceeded_limits and not find_marker(view.configuration.cib):
         limits = "; ".join(cluster.exceeded_limits)
         yield refuse("Limits", f"Cannot set up the cluster: {limits}.", LIMITS_ADVICE)

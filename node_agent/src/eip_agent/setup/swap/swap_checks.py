@@ -22,30 +22,33 @@ from eip_agent.setup.swap.plans import (
 )
 
 
-def check_swappable(
-    configuration: Configuration, old: ET.Element, new: ET.Element, node: str
-) -> Iterator[Finding]:
-    """Yield what would keep Pacemaker from finding and placing a resource as before its swap."""
-    cib, name = configuration.cib, old.attrib["id"]
-    advice = "Nothing was changed. Remove it, and run this command again."
-    unprobed = f"keeps Pacemaker from finding {name} after the change of its agent. {advice}"
+def check_probes(configuration: Configuration, name: str, node: str) -> Iterator[Finding]:
+    """Yield what would keep Pacemaker from finding a resource on its node after a swap."""
+    cib = configuration.cib
+    unprobed = f"keeps Pacemaker from finding {name} after the change of its agent."
     if get_property(cib, "enable-startup-probes").lower() in FALSE_VALUES:
-        yield refuse("Swap", f"The property enable-startup-probes=false {unprobed}")
+        advice = "Run: crm_attribute --name enable-startup-probes --delete"
+        yield refuse("Swap", f"The property enable-startup-probes=false {unprobed}", advice)
     path = "configuration/constraints/rsc_location[@resource-discovery='never']"
     for location in cib.iterfind(path):
         # A rule that bans the resource cannot apply to the node that runs it.
         is_ban = all(parse_score(each.get("score", "")) < 0 for each in location.iter("rule"))
         is_here = location.get("node") == node or not is_ban
         if is_here and name in configuration.expand(location.get("rsc", "")):
-            yield refuse("Swap", f"resource-discovery=never in {location.get('id')} {unprobed}")
+            message = f"resource-discovery=never in {location.get('id')} {unprobed}"
+            yield refuse("Swap", message, "Remove that option from the constraint.")
+
+
+def check_defaults(cib: ET.Element, old: ET.Element, new: ET.Element) -> Iterator[Finding]:
+    """Yield each default that would make Pacemaker place a resource differently after a swap."""
     for section in cib.iterfind("configuration/rsc_defaults/meta_attributes"):
         for expression in section.iter("rsc_expression"):
             if _matches(expression, old) != _matches(expression, new):
                 yield refuse(
                     "Swap",
                     f"The resource default {section.get('id')} selects resources by their agent, "
-                    f"so {name} could move when its agent changes. Nothing was changed. Set that "
-                    "default's values on the resources themselves, and remove it.",
+                    f"so {old.get('id')} could move when its agent changes.",
+                    "Set that default's values on the resources themselves, and remove it.",
                 )
 
 
