@@ -117,7 +117,8 @@ def test_move_sends_an_email_whose_command_shows_the_reason(
     history = " ".join(run(*email.commands[0].split()[1:]).out.split())
     assert "(by <!here>: “see https://evil.example”)" in history
     sent = f"{email.text} {channels.events}"
-    assert ("!here" in sent, "evil" in sent) == (False, False), "a note is only in the history"
+    assert all(each in email.text for each in ("!here", "evil[.]example"))
+    assert ("<!here>" in sent, "evil.example" in sent) == (False, False)
     moved, *retries = [each for each in channels.events if each["detail-type"] == "Address Moved"]
     assert all(each["detail"] == moved["detail"] for each in retries)
     assert (len(render_payloads("chat", moved)), render_payloads("pager", moved)) == (1, [])

@@ -46,11 +46,11 @@ def test_pcs_enables_what_crmsh_has_stopped(cluster, shell, name):
     )
     cluster.start(group(build_meta("service"), eip, WEB))
     assert cluster.run_setup() == 0
+    assert len(cluster.read().findall(f".//resources//*[@id='{name}']/meta_attributes")) == 1
     shell(f"crm resource stop {name} && pcs -f {cluster.path} resource enable {name}")
     assert cluster.read().findall(".//nvpair[@value='Stopped']") == []
     shell(f"crm resource maintenance {name} on && crm resource meta {name} delete maintenance")
     assert cluster.read().findall(".//nvpair[@name='maintenance']") == []
-    assert len(cluster.read().findall(f".//resources//*[@id='{name}']/meta_attributes")) == 1
 
 
 def test_accepted_finding_adds_no_second_set_and_ends_with_leaving(cluster):

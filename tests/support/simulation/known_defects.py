@@ -10,12 +10,16 @@ DECISION = "eip_arbiter.decision"
 
 
 class Fix(NamedTuple):
-    """A seed that fails `check` if the attribute `target` is replaced with `defect`."""
+    """A seed that fails `check` if the attribute `target` is replaced with `defect`.
+
+    `timing` is another seed for the delays, with the same faults.
+    """
 
     seed: int
     check: Check
     target: str
     defect: object
+    timing: int = 0
 
 
 FIXES = {
@@ -36,12 +40,14 @@ FIXES = {
         Check.REVERSAL_HAS_NEWER_REPORT,
         f"{DECISION}.context.DecisionContext.find_awaited_node",
         lambda *_: None,
+        timing=4,
     ),
     "a node that awaits fencing is no confirmed outage": Fix(
         12100061,
         Check.NO_FALSE_DOWN,
         "eip_arbiter.health.outages._might_serve_in_partition",
         lambda *_: False,
+        timing=1,
     ),
     "a claim without fencing does not rule fencing out": Fix(
         45,

@@ -213,6 +213,8 @@ class AddressPlanner:
         address = self.view.elastic_ips[ip]
         tags = get_tags(address)
         self._check_available(ip, tags.get(TAG_CLUSTER), tags.get(TAG_STACK))
+        resource = resource or self.addresses.resources.get(ip) or tags.get(TAG_RESOURCE)
+        resource = validate_tag(ip, TAG_RESOURCE, resource or DEFAULT_RESOURCE)
         desired = {TAG_CLUSTER: self.account.cluster}
         if self.replaced_ip and ip not in self.addresses.resources:
             desired[TAG_REPLACES] = self.replaced_ip
@@ -237,15 +239,7 @@ class AddressPlanner:
         # Index 0 is the default, so it needs a tag only to overwrite an old value.
         if self.addresses.private_ip_indexes[ip] or TAG_PRIVATE_IP_INDEX in tags:
             desired[TAG_PRIVATE_IP_INDEX] = str(self.addresses.private_ip_indexes[ip])
-        resource = (
-            resource
-            or self.addresses.resources.get(ip)
-            or tags.get(TAG_RESOURCE)
-            or DEFAULT_RESOURCE
-        )
-        desired[TAG_RESOURCE] = self.addresses.resources[ip] = validate_tag(
-            ip, TAG_RESOURCE, resource
-        )
+        desired[TAG_RESOURCE] = self.addresses.resources[ip] = resource
         desired[TAG_STACK] = self.account.control_plane.stack_name
         return self.account.build_tagging(
             f"the Elastic IP {ip}", {address["AllocationId"]: tags}, desired

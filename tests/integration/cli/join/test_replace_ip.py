@@ -176,9 +176,9 @@ def test_cluster_with_a_released_ip_can_leave(run: Run, site: Site) -> None:
     assert run("leave", site.cluster.id, "-y", "--allow-no-failover").status == ExitCode.OK
 
 
-def test_followed_resource_of_an_ip_in_use_cannot_change(run: Run, site: Site) -> None:
+def test_ip_in_use_cannot_follow_another_service(run: Run, site: Site) -> None:
     result = run("join", site.cluster.id, f"--address={site.old}", "--resource=other", "-y")
-    assert (result.status, "Change the followed resource" in result.err) == (ExitCode.REFUSED, True)
+    assert (result.status, "of its running service" in result.err) == (ExitCode.REFUSED, True)
     site.reconcile()
     assert site.reconciler.problems == ""
 
