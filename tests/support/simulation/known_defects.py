@@ -70,9 +70,6 @@ FIXES = {
     "the holder has time to notice a broken link": Fix(
         2696, Check.HEALTHY_HOLDER_KEEPS_IP, f"{DECISION}.silence.STEADY_REPORT_INTERVAL_MS", 2_000
     ),
-    "the first report after a gap confirms no outage": Fix(
-        1200392, Check.NO_FALSE_DOWN, "eip_arbiter.health.availability.FIRST_REPORT_WAIT_MS", 0
-    ),
     "a waiting fallback polls the cluster": Fix(
         1201567, Check.FALLBACK_IN_TIME, "eip_agent.rules.fallback.is_waiting", lambda _: False
     ),
