@@ -29,20 +29,20 @@ FAILURES = {
     "check_route": (1, "test_faults_of_the_agent"),
     "run_checks": (4, "test_faults_in_pacemaker"),
     "check_resources": (1, "test_renamed_resource_fails_over_after_one_command"),
-    "check_setup": (2, "test_faults_in_pacemaker"),
+    "check_setup": (3, "test_faults_in_pacemaker"),
     "check_fencing": (1, "test_faults_in_pacemaker"),
     "check_risks": (1, "test_faults_in_pacemaker"),
     "check_takeover": (1, "test_faults_in_pacemaker"),
     "_describe_code": (1, "test_faults_in_pacemaker"),
     "check_placement": (1, "test_faults_in_pacemaker"),
 }
-"""How often each function of `doctor` can fail, and the scenario that checks the status."""
+"""How often each function of `doctor` names a failure, and the scenario that checks the status."""
 
 
 def test_each_failure_of_doctor_has_a_scenario():
     """A new failure needs a finding in the report, or another way into the status."""
     found = Counter()
-    for path in (ROOT / "node_agent/src/eip_agent").rglob("*.py"):
+    for path in (ROOT / "node_agent/src/eip_agent/doctor").rglob("*.py"):
         for function in ast.walk(ast.parse(path.read_text())):
             if isinstance(function, ast.FunctionDef) and function.name != "_format":
                 found[function.name] += ast.unparse(function).count("Level.FAILURE")
