@@ -362,7 +362,7 @@ def test_fallback_moves_the_ip_after_the_arbiter_is_taken_down(browser, deployme
         def is_recorded():
             summary, _, history = page.text.partition("Recent history")
             # The dead node's last reports arrive only now, and must not make it look alive.
-            assert not ("is ok" in summary and f"on {demo.standby}" in summary)
+            assert not ("is ok" in summary and f"on {demo.standby}" in summary), summary
             return "fallback" in history and "Interrupted for" in history
 
         page.wait(is_recorded)
