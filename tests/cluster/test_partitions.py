@@ -27,8 +27,8 @@ SHORT_PARTITION_SECONDS = 8
 STALE_STATE_SECONDS = 12
 
 
-@scenario("web", active_node="n2", restarts=1)
-@scenario("ordered", has_control=True, has_tuned_control=True, active_node="n2", restarts=1)
+@scenario("web", "ordered", active_node="n2", restarts=1)
+@scenario("ordered-delay", has_control=True, has_tuned_control=True, active_node="n2", restarts=1)
 @scenario("reference", "defaults", "two-ips", "overlay", active_node="n2", restarts=1)
 @scenario("postgres", has_control=True, fenced_nodes=1)
 def test_client_notices_nothing_of_partition_and_merge(cluster: Cluster) -> None:

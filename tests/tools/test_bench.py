@@ -63,7 +63,7 @@ def test_every_benchmark_has_its_own_existing_scenario() -> None:
     cells = [cell for cell in product(SERVICES, CASES, SOLUTIONS) if scenarios.has_cell(*cell)]
     assert {case for _, case, _ in cells} == set(CASES)
     node_ids = [scenarios.get_node_id(*cell) for cell in cells]
-    node_ids.append(scenarios.FOOTPRINT_NODE_ID)
+    node_ids += [scenarios.FOOTPRINT_NODE_ID, scenarios.FLOOR_NODE_ID]
     files = sorted({node_id.partition("::")[0] for node_id in node_ids})
     command = [sys.executable, "-m", "pytest", "--collect-only", "-q", *files]
     collected = subprocess.check_output(command, cwd=ROOT, text=True).splitlines()
@@ -74,7 +74,8 @@ def test_every_benchmark_has_its_own_existing_scenario() -> None:
 def test_awseip_is_measured_on_the_control() -> None:
     assert scenarios.get_node_id("nginx", "power-loss", "awseip").endswith("[ordered-control]")
     assert scenarios.get_node_id("nginx", "power-loss", "eip-arbiter").endswith("[ordered]")
-    assert scenarios.get_node_id("nginx", "partition", "tuned-awseip").endswith("-tuned-control]")
+    tuned = scenarios.get_node_id("nginx", "partition-delay", "tuned-awseip")
+    assert tuned.endswith("[ordered-delay-tuned-control]")
 
 
 @pytest.mark.parametrize(
@@ -121,51 +122,49 @@ def build_runs(*seconds: float, **values: object) -> list[dict[str, object]]:
     return [{"downtime_seconds": each, **values} for each in seconds]
 
 
-def build_results(runs_by_solution: dict[str, Any]) -> dict[str, Any]:
-    return {"postgres": {"date": "", "machine": "", "data": {"power-loss": runs_by_solution}}}
+def build_results(runs_by_solution: dict[str, Any], case: str = "power-loss") -> dict[str, Any]:
+    return {"postgres": {"date": "", "machine": "", "data": {case: runs_by_solution}}}
 
 
 @pytest.mark.parametrize(
-    ("runs", "cells"),
+    ("runs", "cell", "winner"),
     [
-        (build_runs(1, 8, 30), "8.0 s|EIP Arbiter"),
-        (build_runs(8.1), "8.1 s|About equal"),
-        (build_runs(12), "12.0 s|**`awseip`**"),
-        (build_runs(5, recovered="no"), "**No recovery**|**`awseip`**"),
+        (build_runs(1, 8, 30), "8.0 s", "EIP Arbiter"),
+        (build_runs(8.1), "8.1 s", "About equal"),
+        (build_runs(12, 12), "12.0 s", "**`awseip`**"),
+        (build_runs(5.1), "5.1 s", "Too few runs"),
+        (build_runs(19), "19.0 s", "Too few runs"),
+        (build_runs(5), "5.0 s", "EIP Arbiter"),
+        (build_runs(5, recovered="no"), "**No recovery**", "**`awseip`**"),
         (
             build_runs(10, 10, lost_writes=0) + build_runs(10, lost_writes=7),
-            "10.0 s, 7 writes lost|About equal",
+            "10.0 s, 7 writes lost",
+            "About equal",
         ),
-        ([*build_runs(1), None], "1 of 2 runs failed|-"),
+        ([*build_runs(1), None], "1 of 2 runs failed", "-"),
     ],
 )
-def test_downtime_table_shows_winner_and_bad_outcomes(runs: list[Any], cells: str) -> None:
-    results = build_results({"awseip": build_runs(10), "EIP Arbiter": runs})
-    table = downtime_tables.render_summary(results, "postgres")
-    assert table.endswith(f"|Power loss|10.0 s|{cells}|")
+def test_downtime_tables_show_winner_and_bad_outcomes(runs, cell, winner):
+    results = build_results({"awseip": build_runs(10, 10), "EIP Arbiter": runs}, "power-loss-delay")
+    summary = downtime_tables.render_summary(results, "postgres")
+    assert summary.endswith(f"|Power loss|10.0 s|{cell}|")
+    details = downtime_tables.render_details(results, "postgres")
+    assert details.splitlines()[2].endswith(f"|{winner}|")
 
 
-def test_readme_shows_the_downtime_of_nginx() -> None:
-    results = build_results({"awseip": build_runs(10), "EIP Arbiter": build_runs(7)})
-    readme = page.render_files({"nginx": results["postgres"]})[ROOT / "README.md"]
-    assert "|Power loss|10.0 s|7.0 s|EIP Arbiter|" in readme
-
-
-def test_summary_of_nginx_ends_with_the_events_that_fencing_decides() -> None:
-    results = build_results({"awseip": build_runs(37), "EIP Arbiter": build_runs(36)})
-    runs = {"awseip": build_runs(10), "EIP Arbiter": build_runs(7)}
-    results["nginx"] = {"data": {"power-loss": runs}}
-    results["postgres"]["data"]["switchover"] = runs
-    assert downtime_tables.render_summary(results, "nginx").splitlines()[2:] == [
-        "|Power loss|10.0 s|7.0 s|EIP Arbiter|",
-        "|Power loss: PostgreSQL with fencing|37.0 s|36.0 s|About equal|",
-    ]
+def test_readme_shows_the_downtime_of_nginx_with_the_default_settings() -> None:
+    data = {
+        "power-loss": {"awseip": build_runs(10), "EIP Arbiter": build_runs(4)},
+        "power-loss-delay": {"awseip": build_runs(13), "EIP Arbiter": build_runs(7)},
+    }
+    readme = page.render_files({"nginx": {"machine": "", "data": data}})[ROOT / "README.md"]
+    assert "|---|\n|Power loss|13.0 s|7.0 s|\n\n" in readme
 
 
 @pytest.mark.parametrize(("seconds", "is_shown"), [(5, False), (10, False), (15, True)])
 def test_summary_shows_a_rare_event_if_awseip_is_better(seconds: int, is_shown: bool) -> None:
-    data = {"lambda-outage": {"awseip": build_runs(10), "EIP Arbiter": build_runs(seconds)}}
-    table = downtime_tables.render_summary({"nginx": {"data": data}}, "nginx")
+    runs = {"awseip": build_runs(10, 10), "EIP Arbiter": build_runs(seconds, seconds)}
+    table = downtime_tables.render_summary(build_results(runs, "lambda-outage"), "postgres")
     assert ("Lambda" in table) == is_shown
 
 
@@ -173,10 +172,15 @@ def test_arbiter_is_compared_with_the_better_configuration_of_awseip() -> None:
     untuned = {"awseip": build_runs(110), "EIP Arbiter": build_runs(0)}
     results = build_results(untuned)
     results["postgres"]["data"]["api-errors"] = untuned | {"Tuned awseip": build_runs(0)}
-    assert downtime_tables.render_summary(results, "postgres").splitlines()[2:] == [
-        "|Credentials and EC2 API fail for 2 min|110.0 s|0.0 s|0.0 s|About equal|",
-        "|Power loss|110.0 s|-|0.0 s|EIP Arbiter|",
+    assert downtime_tables.render_details(results, "postgres").splitlines()[2:] == [
+        "|Credentials and EC2 API fail for 2 min: downtime|1|110|0|0|About equal|",
+        "|Power loss: downtime|1|110|-|0|EIP Arbiter|",
     ]
+
+
+def test_floor_adds_one_ec2_call_to_the_recovery():
+    text = page.render_result("floor", {"floor": {"machine": "M", "data": [7, 6, 9]}})
+    assert "The floor is 8 (7-10) s, as the median of 3 runs." in text
 
 
 def test_downtime_details_show_runs_ranges_and_lost_writes() -> None:
@@ -185,18 +189,9 @@ def test_downtime_details_show_runs_ranges_and_lost_writes() -> None:
         "EIP Arbiter": build_runs(7, lost_writes=2),
     }
     assert downtime_tables.render_details(build_results(runs), "postgres").splitlines()[2:] == [
-        "|Power loss: downtime|3, 1|5 (4-9)|7|**`awseip`**|",
+        "|Power loss: downtime|3, 1|5 (4-9)|7|Too few runs|",
         "|Power loss: lost writes|3, 1|0|2|-|",
     ]
-
-
-def test_recipe_is_compared_with_the_runs_of_awseip_at_the_default_token_timeout() -> None:
-    data = {
-        "power-loss-unordered": {"awseip": build_runs(10), "EIP Arbiter": build_runs(9)},
-        "recipe": {"EIP Arbiter": build_runs(5)},
-    }
-    table = downtime_tables.render_summary({"nginx": {"data": data}}, "nginx")
-    assert f"|{CASES['recipe']}|10.0 s|5.0 s|EIP Arbiter|" in table
 
 
 def test_case_is_not_published_until_both_solutions_have_run_it() -> None:
@@ -213,15 +208,15 @@ def test_saving_a_case_replaces_only_its_own_runs(tmp_path: Path) -> None:
     assert results["nginx"]["data"] == data | {"partition": {"awseip": [4], "EIP Arbiter": [2]}}
 
 
-def test_case_that_is_not_run_again_keeps_its_date(tmp_path: Path) -> None:
+def test_case_that_is_not_run_again_keeps_its_machine(tmp_path: Path) -> None:
     file, runs = tmp_path / "results.json", {"awseip": build_runs(9), "EIP Arbiter": build_runs(2)}
     data = {"partition": runs, "switchover": runs}
     file.write_text(json.dumps({"nginx": {"date": "2020-01-01", "machine": "M", "data": data}}))
     store.save_case(file, "nginx", "switchover", "awseip", build_runs(4))
     text = page.render_result("nginx", store.load(file))
-    assert text.endswith("These events were measured on 2020-01-01 (M): Partition and merge.")
+    assert text.endswith("These events were measured on M: Partition and merge.")
     store.save_case(file, "nginx", "partition", "awseip", build_runs(4))
-    assert "2020" not in page.render_result("nginx", store.load(file))
+    assert "These events" not in page.render_result("nginx", store.load(file))
 
 
 def test_reconciler_makes_no_more_calls_than_recorded() -> None:

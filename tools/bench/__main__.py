@@ -30,7 +30,7 @@ from tools.bench import (
 from tools.bench.downtime_tables import CASES, SERVICES, SOLUTIONS
 from tools.lab.cluster import sandbox
 
-_CLUSTER_BENCHMARKS = ("large", *SERVICES, "agent")
+_CLUSTER_BENCHMARKS = ("large", *SERVICES, "floor", "agent")
 BENCHMARKS = ("cold-start", "scale", "fleet", "interfaces", *_CLUSTER_BENCHMARKS)
 _DOWNTIME_RUNS = 5
 _COLD_START_RUNS = 41
@@ -47,6 +47,8 @@ def run_and_save(name: str, args: argparse.Namespace, file: Path) -> bool:
             if scenarios.has_cell(name, case, solution)
         ]
         return all(successes)
+    if name == "floor":
+        return scenarios.measure_floor(file, args.runs or _DOWNTIME_RUNS)
     if name == "agent":
         return scenarios.measure_footprint(file)
     if name == "large":

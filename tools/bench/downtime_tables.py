@@ -22,67 +22,54 @@ SOLUTIONS = {"awseip": "awseip", "tuned-awseip": "Tuned awseip", "eip-arbiter": 
 TIE_SECONDS = 2.0
 """Pacemaker's own reaction varies, so a smaller difference between two medians decides nothing."""
 _TIE = "About equal"
+_UNDECIDED = "Too few runs"
+DEFAULT_CASES = {
+    "switchover-delay": "Switchover",
+    "power-loss-delay": "Power loss",
+    "partition-delay": "Partition and merge",
+    "manual-move-delay": "Someone moves the IP by hand",
+    "api-errors-delay": "Credentials and EC2 API fail for 2 min",
+}
+"""The cases with the default settings, and their labels in the README."""
 CASES = {
+    **{name: f"{label}, with `api_delay=3`" for name, label in DEFAULT_CASES.items()},
     "api-errors": "Credentials and EC2 API fail for 2 min",
-    "manual-move": "Someone moves the IP by hand",
     "partition": "Partition and merge",
     "quorum-device": "Partition, and a quorum device picks the standby node",
     "switchover": "Switchover",
-    "switchover-delay": "Switchover, with `api_delay=3`",
     "power-loss": "Power loss",
-    "power-loss-delay": "Power loss, with `api_delay=3`",
     "power-loss-unordered": "Power loss, with the IP last",
-    "recipe": "Power loss, with the IP last, and a token timeout of 1 s only for EIP Arbiter",
-    "recipe-ordered": "Power loss, with a token timeout of 1 s only for EIP Arbiter",
-    "short-token": "Power loss, with the IP last, and a token timeout of 1 s for both",
-    "broken-links": "Six broken links, with the IP last, and a token timeout of 1 s for both",
+    "short-token": "Power loss, with the IP last, and a token timeout of 1 s",
+    "broken-links": "Six broken links, with the IP last, and a token timeout of 1 s",
     "partition-power-loss": "Partition, then power loss",
     "lambda-outage": "Power loss while Lambda is down",
     "dynamodb-outage": "Power loss while DynamoDB is down",
     "slow-dynamodb": "Power loss while DynamoDB is slow",
 }
 """The label of each event whose downtime is measured."""
-SHARED_CELLS = {
-    ("recipe", "awseip"): "power-loss-unordered",
-    ("recipe-ordered", "awseip"): "power-loss",
-    ("short-token", ARBITER): "recipe",
-}
-"""The case whose runs a cell shows, by the cell's case and solution, if the two are the same."""
-_COMMON_CASES = ("api-errors", "manual-move", "partition", "switchover", "power-loss", "recipe")
-_FENCING_CASES = ("partition", "power-loss")
-"""The cases in which fencing decides the downtime, whichever solution moves the IP."""
 
 
 def render_summary(results: Mapping[str, Any], service: str) -> str:
     """Return one service's short table, with the median downtime and the most writes lost.
 
-    The table has the common events, and every event in which EIP Arbiter is worse or has failed.
-    The nginx cluster has no fencing, so its table ends with the events that fencing changes.
+    The table has the default settings, and every event in which EIP Arbiter is worse or has failed.
     """
     titles, cases = _list_cases(results, service)
-    common_labels = {CASES[name] for name in _COMMON_CASES}
-    cases = [
-        (label, cells)
-        for label, cells in cases
-        if label in common_labels or _name_winner(cells) not in (ARBITER, _TIE)
+    rows = [
+        [DEFAULT_CASES.get(name, CASES[name]), *map(_format_summary, cells)]
+        for name, cells in cases
+        if name in DEFAULT_CASES or _name_winner(cells) not in (ARBITER, _TIE, _UNDECIDED)
     ]
-    if cases and service == "nginx":
-        fenced = results.get("postgres", {}).get("data", {})
-        cases += [
-            (f"{CASES[name]}: PostgreSQL with fencing", [fenced[name].get(t, []) for t in titles])
-            for name in _list_complete_cases(fenced)
-            if name in _FENCING_CASES
-        ]
-    rows = [[label, *map(_format_summary, cells), _name_winner(cells)] for label, cells in cases]
     titles = [title.replace("awseip", "`awseip`") for title in titles]
-    return render_table(["Event", *titles, "Less downtime"], rows) if rows else ""
+    return render_table(["Event", *titles], rows) if rows else ""
 
 
 def render_details(results: Mapping[str, Any], service: str) -> str:
     """Return one service's table, with the number of runs and the range of each measurement."""
     rows = []
     titles, cases = _list_cases(results, service)
-    for label, cells in cases:
+    for name, cells in cases:
+        label = CASES[name]
         count = ", ".join(dict.fromkeys(str(len(runs)) for runs in cells if runs))
         rows.append([f"{label}: downtime", count, *map(_format_range, cells), _name_winner(cells)])
         lost = [_list_values(runs, "lost_writes") for runs in cells]
@@ -95,21 +82,11 @@ def render_details(results: Mapping[str, Any], service: str) -> str:
 def _list_cases(
     results: Mapping[str, Any], service: str
 ) -> tuple[list[str], list[tuple[str, list[Runs]]]]:
-    """Return the titles of the solutions that have results, and each case's label and runs."""
-    data = dict(results.get(service, {}).get("data", {}))
-    for (case, title), source in SHARED_CELLS.items():
-        if case in data and title in data.get(source, {}):
-            data[case] = {**data[case], title: data[source][title]}
-    names = _list_complete_cases(data)
+    """Return the titles of the solutions that have results, and each case's name and runs."""
+    data = results.get(service, {}).get("data", {})
+    names = [name for name in CASES if data.get(name, {}).keys() >= {"awseip", ARBITER}]
     titles = [title for title in SOLUTIONS.values() if any(title in data[name] for name in names)]
-    return titles, [
-        (CASES[name], [data[name].get(title, []) for title in titles]) for name in names
-    ]
-
-
-def _list_complete_cases(data: Mapping[str, Any]) -> list[str]:
-    """Return the names of the cases that both `awseip` and EIP Arbiter have run."""
-    return [name for name in CASES if data.get(name, {}).keys() >= {"awseip", ARBITER}]
+    return titles, [(name, [data[name].get(title, []) for title in titles]) for name in names]
 
 
 def _list_values(runs: Runs, measurement: str) -> list[Any]:
@@ -161,4 +138,7 @@ def _name_winner(cells: Sequence[Runs]) -> str:
     theirs = min(controls)
     if theirs == ours or abs(theirs - ours) < TIE_SECONDS:
         return _TIE
+    is_single = any(len(runs) == 1 for runs in cells)
+    if is_single and max(theirs, ours) < 2 * min(theirs, ours):
+        return _UNDECIDED
     return "**`awseip`**" if theirs < ours else ARBITER

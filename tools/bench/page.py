@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +12,7 @@ from tests import ROOT
 from tests.cluster.harness.variants import EC2_SECONDS
 from tools.bench import downtime_tables, fleet, interfaces, large
 from tools.bench.downtime_tables import SERVICES, TIE_SECONDS
-from tools.bench.tables import render_table
+from tools.bench.tables import render_table, summarize
 from tools.lab.emulator.assumptions import PUBLISHED
 
 PAGE_FILE = ROOT / "docs/internals/benchmarks.md"
@@ -37,6 +37,8 @@ for the downtime to plan for.
 
 {downtime}
 
+{floor}
+
 ## Agent
 
 This benchmark runs the scenario in `tests/cluster/test_footprint.py` once. CPU use is a percentage
@@ -49,7 +51,8 @@ of one core, averaged over four idle minutes on each node. The cluster has the a
 
 This benchmark measures the CPU time to load the arbitration function in a new Python process,
 from layers without bytecode, as `sam deploy` uploads them. The baseline imports boto3 and creates
-clients for DynamoDB and EC2. The goal is a ratio of at most 1.5.
+clients for DynamoDB and EC2. The goal is a ratio of at most 1.5. The downtime figures include no
+cold start, because the agents' regular reports keep the function loaded.
 
 {cold-start}
 
@@ -81,9 +84,9 @@ which EIP Arbiter unexpectedly exceeds the scenario's limits.
 
 A client sends ten requests per second, and reconnects after a failure or if the server does not
 acknowledge a packet within 2 s. **Downtime** is the total length of the gaps in which its requests
-failed. Medians that differ by less than {tie_seconds:g} s count as about equal.
-Times are in seconds, and cells show the median and, if the runs
-differ, the range.
+failed. Medians that differ by less than {tie_seconds:g} s count as about equal. A single run
+names a winner only if the difference is at least twofold. Times are in seconds, and cells show the
+median and, if the runs differ, the range.
 
 - **nginx** is in one group with the IP's resource, and starts after the IP has arrived, unless a
   row puts the IP last. The cluster has no fencing. Corosync has its default token timeout of
@@ -131,7 +134,7 @@ measurement continues for 20 s. With the IP last or a token timeout of 1 s, the 
 after the failover.|
 |Six broken links|The link between the nodes breaks for 2, 3.5, 5, 6.5, 8 and 10 s, and the \
 service recovers in between. The figure is a run's total. A run ends early after 60 s without \
-recovery. In a run on a busy machine, `awseip` lost 47 s.|
+recovery.|
 |Partition and merge|The nodes lose contact, but both reach AWS and the client. Without fencing, \
 they merge 25 s after the standby node tries to take the IP. With fencing, the fenced node is \
 started again after 25 s. The measurement continues for 20 s after both nodes are online.|
@@ -155,6 +158,8 @@ def render_files(results: Mapping[str, Any]) -> dict[Path, str]:
     """Return the text of every page that shows results. Missing results are omitted."""
     sections = defaultdict(str, {name: render_result(name, results) for name in results})
     sections["downtime"] = _render_downtime_section(results)
+    if sections["floor"]:
+        sections["floor"] = f"### The floor for a power loss\n\n{sections['floor']}"
     if sections["interfaces"]:
         sections["interfaces"] = f"## Every interface\n\n{sections['interfaces']}"
     files = {PAGE_FILE: re.sub(r"\n{3,}", "\n\n", _TEMPLATE.format_map(sections)).rstrip() + "\n"}
@@ -181,33 +186,38 @@ def _render_downtime_section(results: Mapping[str, Any]) -> str:
 
 
 def render_result(name: str, results: Mapping[str, Any]) -> str:
-    """Return one benchmark's table after its date and machine, or "" if it has no results."""
+    """Return one benchmark's table after its machine, or "" if it has no results."""
     if name not in results:
         return ""
     result = results[name]
-    if name == "cold-start":
-        table = _render_cold_start(**result["data"])
-    elif name == "scale":
-        table = _render_scale(**result["data"])
-    elif name == "fleet":
-        table = fleet.render(result["data"])
-    elif name == "interfaces":
-        table = interfaces.render(result["data"])
-    elif name == "large":
-        table = large.render(result["data"])
-    elif name in SERVICES:
+    renderers: dict[str, Callable[[Any], str]] = {
+        "agent": _render_footprint,
+        "cold-start": lambda data: _render_cold_start(**data),
+        "fleet": fleet.render,
+        "floor": _render_floor,
+        "interfaces": interfaces.render,
+        "large": large.render,
+        "scale": lambda data: _render_scale(**data),
+    }
+    if name in SERVICES:
         table = downtime_tables.render_details(results, name)
     else:
-        table = _render_footprint(result["data"])
+        table = renderers[name](result["data"])
     labels = defaultdict(list)
     for case, run in result.get("earlier", {}).items():
-        labels[_describe_run(run)].append(downtime_tables.CASES[case])
-    notes = [f"These events were measured on {run}: {'; '.join(labels[run])}." for run in labels]
-    return table and "\n\n".join([f"Last measured on {_describe_run(result)}.", table, *notes])
+        if run["machine"] != result["machine"]:
+            labels[run["machine"]].append(downtime_tables.CASES[case])
+    notes = [f"These events were measured on {each}: {'; '.join(labels[each])}." for each in labels]
+    return table and "\n\n".join([f"Measured on {result['machine']}.", table, *notes])
 
 
-def _describe_run(run: Mapping[str, Any]) -> str:
-    return f"{run['date']} ({run['machine']})"
+def _render_floor(seconds: list[float]) -> str:
+    totals = [each + EC2_SECONDS for each in seconds]
+    return (
+        f"The floor is {summarize(totals)} s, as the median of {len(seconds)} runs. It is the time "
+        "from the power loss until Pacemaker has started nginx on the other node, in a cluster in "
+        "which nothing waits for an IP, plus one EC2 call."
+    )
 
 
 def _render_footprint(data: Mapping[str, Any]) -> str:
