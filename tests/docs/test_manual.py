@@ -39,4 +39,10 @@ def test_page_names_no_other_version(path):
 
 
 def test_readme_is_short():
-    assert len((ROOT / "README.md").read_text().split()) <= 1000
+    assert len((ROOT / "README.md").read_text().split()) <= 900
+
+
+def test_changelog_is_short():
+    text = (ROOT / "CHANGELOG.md").read_text()
+    assert len(text.split()) <= 2500
+    assert len(text.split("\n## ")[1].split()) <= 600

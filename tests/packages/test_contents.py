@@ -120,9 +120,9 @@ def test_packages_declare_dependencies_and_configuration_file(packages: Packages
 
 
 def test_package_changelog_has_whole_entries_and_no_subheadings(tmp_path: Path) -> None:
-    package = build_packages(tmp_path, "0.5.0").rpm
+    package = build_packages(tmp_path, "0.10.0").rpm
     changes = " ".join(read_output("rpm", "-qp", "--changelog", package).split())
-    assert "you must pass `--fallback`." in changes  # The last line of a long entry.
+    assert "it needs `--fallback` or `--no-fallback`." in changes  # The last line of a long entry.
     assert "###" not in changes
 
 
