@@ -8,12 +8,11 @@ import subprocess
 import sys
 
 import pytest
-from eip_agent import __version__
 
 from tests.cluster.harness.procedures import Procedure, install_agents
 from tests.cluster.harness.scenario import ONE_MOVE, scenario
 from tests.cluster.harness.terminal import Terminal
-from tests.deploy.releases import clone_working_tree, run_git
+from tests.deploy.releases import clone_working_tree
 from tests.docs.pages import read_blocks
 
 GIT_ADDRESS = "https://git.example.com/eip-arbiter.git"
@@ -28,7 +27,6 @@ def run_pip(folder, command, *arguments):
 def install_cli(cluster, folder, start):
     """Install the CLI with a documented command, and return the folder that has its packages."""
     clone, target = clone_working_tree(folder / "clone"), folder / "packages"
-    run_git("tag", "--force", f"v{__version__}", cwd=clone)
     run_pip(clone, "wheel", "--wheel-dir=dist/release", "./cli")
     command = Procedure(cluster, "deploy.md", "Install the CLI").find(start)
     *_, source = shlex.split(command.replace(GIT_ADDRESS, clone.as_uri()))

@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from pathlib import Path
 
-from eip_agent import __version__
-
 from tests import ROOT
 from tests.deploy.releases import clone_working_tree, read_output, run_git
 from tests.support.prerequisites import require
@@ -42,13 +40,13 @@ def find_programs(age: str) -> Path:
 def prepare_control_node(home: Path, init_pids: Mapping[str, int], age: str) -> dict[str, str]:
     """Fill a home directory, and return the environment variables for Ansible and Git.
 
-    `home/repository` has the working tree under the current version's tag. The inventory has the
+    `home/repository` has the working tree as the branch `main`. The inventory has the
     group `web`, with a host for each entry of `init_pids`. `home/bin` is first on the PATH.
     `age` is a key of `PROGRAMS_BY_AGE`.
     """
     programs = find_programs(age)
     repository = clone_working_tree(home / "repository")
-    run_git("tag", "--force", f"v{__version__}", cwd=repository)
+    run_git("checkout", "--quiet", "-B", "main", cwd=repository)
     (home / ".gitconfig").write_text(f'[url "{repository}"]\ninsteadOf = {GIT_ADDRESS}\n')
     (home / "inventory").write_text("\n".join(("[web]", *init_pids)))
     (home / "tmp").mkdir()

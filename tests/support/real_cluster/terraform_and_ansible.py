@@ -9,7 +9,7 @@ from eip_agent import __version__
 from tests.cluster.harness import IP_RESOURCE
 from tests.cluster.harness.cluster import Cluster
 from tests.cluster.harness.terminal import Terminal
-from tests.deploy.releases import COMMITS, PREVIOUS_VERSION, commit, run_git
+from tests.deploy.releases import COMMITS, commit, run_git
 from tests.deploy.terraform import prepare_terraform
 from tests.docs.pages import REAL_ACCOUNT, read_blocks
 from tests.support.ansible import prepare_control_node, write_program
@@ -77,19 +77,21 @@ class Workstation:
 
     def pin(self, old_version: str, new_version: str) -> None:
         for name in ("web.tf", "requirements.yml"):
-            self.edit(name, old_version, new_version)
+            self.edit(name, self._find_ref(old_version), self._find_ref(new_version))
 
-    def publish_previous_version(self, version: str = PREVIOUS_VERSION) -> None:
-        tag = f"v{version}", COMMITS[version]
-        run_git("tag", "--force", *tag, cwd=self.home / "repository")
+    def _find_ref(self, version):
+        if version == __version__:
+            return "main"
+        name = COMMITS.get(version, "next")
+        return run_git("rev-parse", name, cwd=self.home / "repository").strip()
 
     def publish_next_version(self) -> Path:
-        """Tag a newer version in the repository, and return the repository."""
+        """Commit a newer version on a branch of the repository, and return the repository."""
         repository = self.home / "repository"
+        run_git("checkout", "--quiet", "-b", "next", cwd=repository)
         for name in VERSION_FILES:
             self.edit(f"repository/{name}", __version__, NEXT_VERSION)
         commit(repository)
-        run_git("tag", f"v{NEXT_VERSION}", cwd=repository)
         return repository
 
 
