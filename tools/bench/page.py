@@ -51,8 +51,8 @@ of one core, averaged over four idle minutes on each node. The cluster has the a
 
 This benchmark measures the CPU time to load the arbitration function in a new Python process,
 from layers without bytecode, as `sam deploy` uploads them. The baseline imports boto3 and creates
-clients for DynamoDB and EC2. The goal is a ratio of at most 1.5. The downtime figures include no
-cold start, because the agents' regular reports keep the function loaded.
+clients for DynamoDB and EC2. The goal is a ratio of at most 1.5. The agents' regular reports keep
+the function loaded, so a failover has a cold start only if more invocations overlap than before.
 
 {cold-start}
 
