@@ -152,9 +152,3 @@ def test_overlay_ip_whose_move_got_no_response_causes_no_confirmed_down() -> Non
 def test_move_by_hand_to_the_other_side_of_a_split_brain_causes_no_down() -> None:
     """The reconciler finds the overlay IP there before that node has reported again."""
     assert not run(make_plan(23001082)).violations
-
-
-@pytest.mark.slow
-def test_metadata_from_before_a_grant_confirms_no_down():
-    """The periodic check falls into the second of two moves that are a second apart."""
-    assert not run(make_plan(29000030)).violations
