@@ -152,3 +152,14 @@ def test_overlay_ip_whose_move_got_no_response_causes_no_confirmed_down() -> Non
 def test_move_by_hand_to_the_other_side_of_a_split_brain_causes_no_down() -> None:
     """The reconciler finds the overlay IP there before that node has reported again."""
     assert not run(make_plan(23001082)).violations
+
+
+@pytest.mark.slow
+def test_ip_does_not_return_to_a_holder_that_is_only_joining():
+    """An old report of the survivor still shows the service on that holder."""
+    assert not run(make_plan(30001377)).violations
+
+
+@pytest.mark.slow
+def test_old_reports_do_not_take_the_ip_that_the_holder_has_taken_back():
+    assert not run(make_plan(30001602)).violations
