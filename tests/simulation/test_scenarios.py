@@ -163,3 +163,8 @@ def test_ip_does_not_return_to_a_holder_that_is_only_joining():
 @pytest.mark.slow
 def test_old_reports_do_not_take_the_ip_that_the_holder_has_taken_back():
     assert not run(make_plan(30001602)).violations
+
+
+@pytest.mark.slow
+def test_start_trusts_metadata_after_the_agent_has_started_without_the_arbiter():
+    assert not run(make_plan(32000119)).violations
