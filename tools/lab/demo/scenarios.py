@@ -31,7 +31,7 @@ _OUTAGE_SECONDS = 6.0
 # These figures are from docs/internals/benchmarks.md, and a test compares them.
 AWSEIP_IN_PARTITION = (
     "By default, awseip would move the IP to {standby} and restart the service at the merge, "
-    "which cost 11 s of downtime in our benchmark"
+    "which cost 7 s of downtime in our benchmark"
 )
 AWSEIP_IN_OUTAGE = (
     "By default, awseip would stop the service as soon as its monitor failed to call AWS, "
