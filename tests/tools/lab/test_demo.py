@@ -75,7 +75,9 @@ def test_default_output_shows_the_effect_on_clients_without_internal_terms(tmp_p
 )
 def test_downtime_of_awseip_is_that_of_the_benchmark(sentence: str, event: str) -> None:
     page = (ROOT / "docs/internals/benchmarks.md").read_text()
-    seconds_for_nginx = re.findall(rf"\|{event}, with `api_delay=3`: downtime\|\d+\|([0-9.]+)", page)[0]
+    seconds_for_nginx = re.findall(
+        rf"\|{event}, with `api_delay=3`: downtime\|\d+\|([0-9.]+)", page
+    )[0]
     assert f" {float(seconds_for_nginx):.0f} s of downtime" in sentence
 
 
