@@ -42,6 +42,8 @@ def list_steps(
     """Return the steps so far, given the earlier ones."""
     if cluster.state == NodeState.OFFLINE:
         return {*seen, Milestone.LOST} if seen and holder.name == cluster.node_name else set()
+    if cluster.state == NodeState.UNKNOWN:
+        return set(seen) - {Milestone.SERVED}  # An agent that cannot poll vouches for nothing.
     if not cluster.is_joined or holder.state == ServiceState.UNKNOWN:
         return set(seen)
     is_unclean = holder.name in cluster.unclean
