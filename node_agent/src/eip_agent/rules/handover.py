@@ -42,10 +42,9 @@ def list_steps(
     """Return the steps so far, given the earlier ones."""
     if cluster.state == NodeState.OFFLINE:
         return {*seen, Milestone.LOST} if seen and holder.name == cluster.node_name else set()
-    if cluster.state == NodeState.UNKNOWN:
-        return set(seen) - {Milestone.SERVED}  # An agent that cannot poll vouches for nothing.
     if not cluster.is_joined or holder.state == ServiceState.UNKNOWN:
-        return set(seen)
+        # An agent that cannot poll vouches for nothing.
+        return set(seen) - {Milestone.SERVED} if cluster.state == NodeState.UNKNOWN else set(seen)
     is_unclean = holder.name in cluster.unclean
     if holder.state == ServiceState.UNMANAGED and not (holder.is_lost or is_unclean):
         return set(seen) - {Milestone.SERVED}  # No monitor shows whether the service runs.
