@@ -85,9 +85,13 @@ def test_cluster_fails_over_without_its_stack_and_joins_a_new_one(cluster: Clust
     finish_chain(cluster)
 
 
-@scenario("web", migrates_from="awseip", downtime_seconds=150, moves=7, restarts=7)
+@scenario("web", migrates_from="awseip", downtime_seconds=150, moves=7, restarts=8)
 def test_cluster_survives_an_emptied_table_and_an_old_backup(cluster: Cluster) -> None:
-    """The cluster has no fallback, so that each move shows that the arbiter works."""
+    """The cluster has no fallback, so that each move shows that the arbiter works.
+
+    The backup names the survivor as the holder, so nginx starts there before the IP has arrived.
+    The agent therefore restarts it once.
+    """
     migrate(cluster, "--no-fallback")
     with cluster.expect_no_gap(), expect_no_down(cluster):
         replace_items(cluster, [])
