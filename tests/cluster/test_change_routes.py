@@ -50,13 +50,14 @@ def test_route_tables_are_added_and_removed(cluster: Cluster) -> None:
     with cluster.expect_no_gap(), expect_no_down(cluster):
         page = open_table_procedure(cluster, "Add a route table", prepared)
         page.run("aws ec2 create-route")
+        cluster.observe(10)  # The page allows a minute for EC2's lag, which is shorter in the lab.
         page.run("eip-arbiter join", page.find("--fallback"))
         use_tables(cluster, retired, kept, prepared)
 
         page = open_table_procedure(cluster, "Stop using a route table", retired)
         use_tables(cluster, kept, prepared)
         page.run("aws ec2 delete-tags")
-        cluster.observe(10)  # The page allows a minute for EC2's lag, which is shorter in the lab.
+        cluster.observe(10)
         page.run("eip-arbiter join")
         cluster.run_reconciler()
     assert mailbox.receive() == []
