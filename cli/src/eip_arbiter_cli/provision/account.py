@@ -115,6 +115,7 @@ class Account:
         self.control_plane = self.context.control_plane
         self.node_policy_arn = self.control_plane.outputs["NodePolicyArn"]
         self._vpc_endpoints: dict[str, list[Ec2Object]] = {}
+        self._role_by_profile: dict[str, str] = {}
         self.status = self.control_plane.find_status(self.cluster)
 
     @property
@@ -245,13 +246,12 @@ class Account:
 
         The key "" holds the instances that have no role.
         """
-        role_by_profile: dict[str, str] = {}
         groups: dict[str, list[Ec2Object]] = {}
         for instance in instances:
             profile = instance.get("IamInstanceProfile", {}).get("Arn", "")
-            if profile not in role_by_profile:
-                role_by_profile[profile] = self.get_role_name(instance)
-            groups.setdefault(role_by_profile[profile], []).append(instance)
+            if profile not in self._role_by_profile:
+                self._role_by_profile[profile] = self.get_role_name(instance)
+            groups.setdefault(self._role_by_profile[profile], []).append(instance)
         return groups
 
     def has_node_policy(self, role: str) -> bool:
