@@ -27,7 +27,7 @@ def test_each_fixed_timer_has_its_value() -> None:
         "on a live node": 1000 * fallback._RIVAL_SECONDS,  # noqa: SLF001
         "checks every cluster": 60_000,
         "of `down`": URGENT_GRACE_MS,
-        "the other warnings": GRACE_MS,
+        "most warnings": GRACE_MS,
         "A requested move": SWITCHOVER_MS,
         "A request fails": REQUEST_TIMEOUT_MS,
         "The installer": 1000 * installer["CONFIRMATION_TIMEOUT_SECONDS"],
