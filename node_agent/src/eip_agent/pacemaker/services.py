@@ -104,6 +104,7 @@ class ClusterView:
             replicas=self._find_replicas(parts, members),
             failures={node: self._list_failures(parts, node) for node in members},
             decided_by_score=self._find_decided_by_score(parts, members),
+            monitor_seconds=max(map(configuration.find_monitor_seconds, parts), default=0.0),
             moves=self._list_moves([ban for ban in self._bans if ban.resource in anchors]),
             preferred_node=constraints.get_preferred_node(configuration.cib, anchors[-1]),
             moves_ip=name in self.movers,

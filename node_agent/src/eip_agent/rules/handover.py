@@ -43,8 +43,7 @@ def list_steps(
     if cluster.state == NodeState.OFFLINE:
         return {*seen, Milestone.LOST} if seen and holder.name == cluster.node_name else set()
     if not cluster.is_joined or holder.state == ServiceState.UNKNOWN:
-        # An agent that cannot poll vouches for nothing.
-        return set(seen) - {Milestone.SERVED} if cluster.state == NodeState.UNKNOWN else set(seen)
+        return set(seen)
     is_unclean = holder.name in cluster.unclean
     if holder.state == ServiceState.UNMANAGED and not (holder.is_lost or is_unclean):
         return set(seen) - {Milestone.SERVED}  # No monitor shows whether the service runs.
