@@ -2,7 +2,7 @@
 
 Each crash runs with the setting from docs/databases.md, and again without it. The resource agent is
 paused until the restarted server has responded to the client, so the result does not depend on
-timing.
+timing. The nodes have no `nft`, without which the Dummy cannot keep clients out.
 """
 
 from __future__ import annotations
@@ -83,6 +83,8 @@ def crash_during_switchover(cluster: Cluster) -> float:
 
 def count_writes_before_promotion(cluster: Cluster, crash: Crash) -> int:
     """Crash the primary, and count the writes that it acknowledges before it is promoted again."""
+    for node in cluster.nodes:
+        cluster.run("rm /usr/sbin/nft", node)
     crashed_at = crash(cluster)
     pattern = f"Requesting local execution of promote operation for .* on {cluster.active}"
     promoted_at = min(map(parse_log_time, cluster.pacemaker.search_logs(pattern)), default=inf)
