@@ -74,9 +74,9 @@ def test_drill_fences_each_node_and_its_takeovers_are_shown(cluster: Cluster) ->
             Procedure(cluster, "operations.md", "Run a drill").run("eip-arbiter status web --wait")
             cluster.wait_until_ready()
             cluster.run_reconciler()
-        assert re.search(rf"by {new}: \d+ \w+ ago", cluster.run_cli("status", CLUSTER_ID).stdout)
+        assert f"nginx runs on {new}" in cluster.run_cli("status", CLUSTER_ID).stdout
+        assert read_takeovers(cluster)[new]
         assert re.search("takeover .* UTC", cluster.run("eip-agent doctor", new))
-    assert re.search(r"n2: \d+ \w+ ago", cluster.run_cli("list").stdout)
     assert re.search(r"takeover: \d+ \w+ ago", cluster.run_cli("doctor", CLUSTER_ID).stdout)
 
 

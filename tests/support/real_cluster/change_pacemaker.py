@@ -27,7 +27,8 @@ def remove_node(cluster: Cluster, node: str) -> None:
     cluster.run("rm -f /var/lib/pacemaker/cib/*", node)
     reload_corosync(cluster, (each for each in cluster.nodes if each != node))
     cluster.run(f"crm_node --force --remove {node}", cluster.active)
-    page = Procedure(cluster, PAGE, "Add or replace a node", {"n1": node})
+    values = {"INSTANCE_ID": cluster.world.nodes[node].instance_id}
+    page = Procedure(cluster, PAGE, "Add or replace a node", values)
     uninstall = page.run("eip-arbiter remove-node").partition("Run there: sudo ")[2]
     assert "Removed eip-agent" in cluster.run(uninstall.splitlines()[0], node)
     cluster.power_off(node)
