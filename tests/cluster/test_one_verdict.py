@@ -160,7 +160,7 @@ def test_writable_database_on_nodes_without_nft(cluster):
     assert "eip-agent-accept" not in cluster.run("cibadmin --query --scope resources")
 
 
-@scenario("overlay", migrates_from="aws-vpc-move-ip")
+@scenario("overlay", "hardened-overlay", migrates_from="aws-vpc-move-ip")
 def test_node_without_the_interface_is_not_ready(cluster):
     migrate(cluster, "--fallback")
     active, standby = cluster.active, cluster.standby
