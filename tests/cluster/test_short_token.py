@@ -18,6 +18,7 @@ SPLITS = {"active_node": "n2", "restarts": 2 * len(BREAK_SECONDS)}
 
 def wait_until_merged(cluster):
     cluster.rejoin()
+    cluster.observe(3)  # After a short break, Pacemaker may only just be noticing the split.
     cluster.wait(lambda: len(cluster.list_service_nodes()) == 1, "one node runs the service")
     cluster.wait_until_idle()
     cluster.observe(3)
