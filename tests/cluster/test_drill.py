@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from typing import Any
 
 import pytest
 
@@ -53,14 +52,9 @@ class Drill:
         cluster.machines.wait_online(seconds=120)
 
 
-def read_takeovers(cluster: Cluster) -> dict[str, Any]:
-    (address,) = cluster.read_status()["addresses"]
-    return {each["node"]: each["at_ms"] for each in address["last_takeovers"]}
-
-
 @scenario("two-fence-devices", downtime_seconds=40, moves=2, restarts=2, fenced_nodes=2)
 def test_drill_fences_each_node_and_its_takeovers_are_shown(cluster: Cluster) -> None:
-    assert read_takeovers(cluster) == {"n1": None, "n2": None}
+    assert cluster.read_takeovers() == {"n1": None, "n2": None}
     for _ in cluster.nodes:
         drill, old, new = Drill(cluster), cluster.active, cluster.standby
         drill.switch_over()
@@ -75,7 +69,7 @@ def test_drill_fences_each_node_and_its_takeovers_are_shown(cluster: Cluster) ->
             cluster.wait_until_ready()
             cluster.run_reconciler()
         assert f"nginx runs on {new}" in cluster.run_cli("status", CLUSTER_ID).stdout
-        assert read_takeovers(cluster)[new]
+        assert cluster.read_takeovers()[new]
         assert re.search("takeover .* UTC", cluster.run("eip-agent doctor", new))
     assert re.search(r"takeover: \d+ \w+ ago", cluster.run_cli("doctor", CLUSTER_ID).stdout)
 
@@ -87,7 +81,7 @@ def test_drill_finds_a_broken_configuration_and_records_no_takeover(cluster: Clu
         Drill(cluster).switch_over()
     cluster.wait_until_served(cluster.active)
     cluster.run_reconciler()
-    assert read_takeovers(cluster)[cluster.standby] is None
+    assert cluster.read_takeovers()[cluster.standby] is None
 
 
 @scenario("fenced-web", downtime_seconds=20, **ONE_MOVE)
