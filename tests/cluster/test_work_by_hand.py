@@ -20,7 +20,7 @@ def end_maintenance(cluster, node):
     cluster.wait_until_served(node)
     with expect_starts(cluster, 0, gap_seconds=0):
         page.run_on_node(node, "pcs resource refresh", "--force")
-        cluster.observe(1)
+        page.run_on_node(node, "crm_resource --wait")
         cluster.run("pcs property set maintenance-mode=false")
         cluster.wait_until_ready()
     assert cluster.active == node
