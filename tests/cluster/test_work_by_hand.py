@@ -20,7 +20,7 @@ def end_maintenance(cluster, node):
     cluster.wait_until_served(node)
     with expect_starts(cluster, 0, gap_seconds=0):
         page.run_on_node(node, "pcs resource refresh", "--force")
-        page.run_on_node(node, "crm_resource --wait")
+        cluster.observe(1)
         cluster.run("pcs property set maintenance-mode=false")
         cluster.wait_until_ready()
     assert cluster.active == node
@@ -33,6 +33,8 @@ def move_elastic_ip(cluster):
     cluster.world.associate(new, "eip")
     cluster.wait_until_served(new)
     cluster.run(f"{NGINX} -s stop", old)
+    if not cluster.has_arbiter:  # The probe of awseip would still find the IP on the old node.
+        cluster.observe(cluster.aws.describe_lag_seconds)
     end_maintenance(cluster, new)
 
 
@@ -82,6 +84,12 @@ def move_overlay_ip(cluster, add_address):
         )
     cluster.run("crm_resource --force-start --resource app", new)
     end_maintenance(cluster, new)
+
+
+@scenario("hardened-overlay", migrates_from="aws-vpc-move-ip", downtime_seconds=60, moves=1)
+def test_overlay_ip_stays_where_it_was_moved_by_hand_under_systemd(cluster):
+    migrate(cluster)
+    move_overlay_ip(cluster, lambda node: change_address(cluster, "add", node))
 
 
 @scenario("overlay", migrates_from="aws-vpc-move-ip", downtime_seconds=200, moves=3)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from ipaddress import ip_address
+
 from tests.cluster.harness import IP_RESOURCE
 from tests.cluster.harness.cluster import Cluster
 from tests.cluster.harness.procedures import (
@@ -19,7 +21,10 @@ def assign_secondary_ips(cluster: Cluster, page: Procedure) -> None:
     """Give each node another private IP, in EC2 and in the operating system."""
 
     def configure(machines: RealCluster, node: str) -> None:
-        machines.shell(node, f"ip address replace {SECONDARY_IPS[node]}/32 dev lo")
+        # Linux uses only a subnet's first address as the source, and not a secondary one.
+        first = ip_address(SECONDARY_IPS[node]) - 1
+        for each in (first, SECONDARY_IPS[node]):
+            machines.shell(node, f"ip address replace {each}/28 dev lo")
 
     for name, ip in SECONDARY_IPS.items():
         page.values |= {"$INTERFACE": cluster.world.nodes[name].interface_id, "$SECONDARY_IP": ip}
