@@ -111,11 +111,16 @@ def test_stopped_service_is_migrated_only_with_the_same_private_ips(cluster):
     set_on_each_node(cluster, "private_ip_address", SECONDARY_IPS)
     add_cluster(cluster)
     configuration = read_configuration(cluster)
-    refusal = cluster.run("! eip-agent setup --yes 2>&1", cluster.active)
+
+    def list_advice():
+        refusal = cluster.run("! eip-agent setup --yes 2>&1", cluster.active)
+        return re.findall("aws ec2 create-tags .*", refusal)
+
+    # setup can compare only the private IPs of nodes whose reports its agent has seen.
+    cluster.wait(lambda: len(list_advice()) == len(SECONDARY_IPS), "setup names each node")
+    commands = list_advice()
     assert read_configuration(cluster) == configuration
 
-    commands = re.findall("aws ec2 create-tags .*", refusal)
-    assert len(commands) == len(SECONDARY_IPS)
     Terminal(cluster.environment, cluster.log).run_on_workstation("\n".join([*commands, ""]))
     cluster.run_reconciler()
     setup = ["eip-agent", "setup", "--yes"]
