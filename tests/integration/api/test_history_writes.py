@@ -1,0 +1,70 @@
+"""Tests that the history keeps the entry of each alert and of each action that reports success."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+from eip_contract.history import HistoryEntry
+
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import LocalArbiter
+from tests.support.local_reconciler import LocalReconciler
+from tools.lab.emulator.cloud import AwsEmulator
+
+
+def list_rules(local: LocalArbiter, cluster: Cluster) -> list[str]:
+    return [entry["rule"] for entry in local.query("history", cluster)["entries"]]
+
+
+def throttle_history_writes(aws: AwsEmulator) -> None:
+    aws.faults.set("throttle", service="dynamodb", principal="local", operation="PutItem")
+
+
+@pytest.mark.usefixtures("each_store")
+class TestSameMillisecond:
+    def test_alert_and_its_silence_are_both_kept(
+        self, local: LocalArbiter, cluster: Cluster
+    ) -> None:
+        local.settle_on_n1(cluster)
+        scheduled = LocalReconciler(local, cluster)
+        for _ in range(10):
+            scheduled.run_after_reports(cluster.runs("n1", lost=("n2",)))
+            if "problem" in list_rules(local, cluster):
+                break
+        # Unlike `call_api`, this does not advance the clock.
+        local.dispatch({"action": "silence", "cluster": cluster.id, "minutes": 5})
+        assert list_rules(local, cluster)[:2] == ["silence", "problem"]
+
+    def test_each_entry_is_kept_once_although_its_write_is_repeated(
+        self, local: LocalArbiter, cluster: Cluster
+    ) -> None:
+        local.settle_on_n1(cluster)
+        entry = HistoryEntry(cluster.id, 9, "*", 0, local.now_ms + 1, "update", "", {})
+        for message in "abcabc":
+            local.arbiter.store.append_history(replace(entry, message=message))
+        entries = local.query("history", cluster)["entries"]
+        assert [each["message"] for each in entries if each["kind"] != "grant"] == ["c", "b", "a"]
+
+
+@pytest.mark.slow
+class TestFailedWrite:
+    def test_silence_reports_no_success_and_can_be_repeated(
+        self, aws: AwsEmulator, local: LocalArbiter, cluster: Cluster
+    ) -> None:
+        local.settle_on_n1(cluster)
+        request = {"action": "silence", "cluster": cluster.id, "minutes": 5}
+        throttle_history_writes(aws)
+        assert local.call_api(request)["outcome"] == "unknown"
+        aws.faults.clear()
+        assert local.call_api(request)["outcome"] == "ok"
+        assert list_rules(local, cluster).count("silence") == 1
+
+    def test_leave_keeps_its_entry(
+        self, aws: AwsEmulator, local: LocalArbiter, cluster: Cluster
+    ) -> None:
+        local.settle_on_n1(cluster)
+        local.wait(3_600)
+        throttle_history_writes(aws)
+        assert local.call_api({"action": "leave", "cluster": cluster.id})["outcome"] == "removed"
+        assert list_rules(local, cluster)[0] == "leave"
