@@ -1,10 +1,11 @@
-"""Tests that the history keeps the entry of each alert and of each action that reports success."""
+"""Tests history entries that share a millisecond, or whose first write fails."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 
 import pytest
+from eip_arbiter.arbitration.notifications import PROBLEM_OPENED
 from eip_contract.history import HistoryEntry
 
 from tests.support.cluster_driver import Cluster
@@ -21,17 +22,27 @@ def throttle_history_writes(aws: AwsEmulator) -> None:
     aws.faults.set("throttle", service="dynamodb", principal="local", operation="PutItem")
 
 
+def check_without_n2(scheduled: LocalReconciler) -> None:
+    scheduled.run_after_reports(scheduled.cluster.runs("n1", lost=("n2",)))
+
+
+def raise_alert(local: LocalArbiter, cluster: Cluster) -> LocalReconciler:
+    """Stop the clock at the reconciler's run that sends an alert."""
+    scheduled = LocalReconciler(local, cluster)
+    for _ in range(10):
+        check_without_n2(scheduled)
+        if any(each.detail_type == PROBLEM_OPENED for each in scheduled.notifier.records):
+            return scheduled
+    pytest.fail("no alert was sent")
+
+
 @pytest.mark.usefixtures("each_store")
 class TestSameMillisecond:
     def test_alert_and_its_silence_are_both_kept(
         self, local: LocalArbiter, cluster: Cluster
     ) -> None:
         local.settle_on_n1(cluster)
-        scheduled = LocalReconciler(local, cluster)
-        for _ in range(10):
-            scheduled.run_after_reports(cluster.runs("n1", lost=("n2",)))
-            if "problem" in list_rules(local, cluster):
-                break
+        raise_alert(local, cluster)
         # Unlike `call_api`, this does not advance the clock.
         local.dispatch({"action": "silence", "cluster": cluster.id, "minutes": 5})
         assert list_rules(local, cluster)[:2] == ["silence", "problem"]
@@ -49,6 +60,21 @@ class TestSameMillisecond:
 
 @pytest.mark.slow
 class TestFailedWrite:
+    def test_alert_is_sent_at_once_and_the_next_run_writes_its_entry(
+        self, aws: AwsEmulator, local: LocalArbiter, cluster: Cluster
+    ) -> None:
+        local.settle_on_n1(cluster)
+        throttle_history_writes(aws)
+        scheduled = raise_alert(local, cluster)
+        alerted_at_ms = local.now_ms
+        assert "problem" not in list_rules(local, cluster)
+        aws.faults.clear()
+        check_without_n2(scheduled)
+        check_without_n2(scheduled)
+        entries = local.fleet.read_history(cluster.id, 10)
+        assert [each.at_ms for each in entries if each.rule == "problem"] == [alerted_at_ms]
+        assert scheduled.last_check.unsent_entries == ()
+
     def test_silence_reports_no_success_and_can_be_repeated(
         self, aws: AwsEmulator, local: LocalArbiter, cluster: Cluster
     ) -> None:

@@ -223,6 +223,7 @@ CHECK_ITEM: dict[str, Any] = {
         "failed_at_ms": {"eip": [1_000, 2_000]},
         "unsent_events": [{"detail_type": "Problem Opened", "detail": {"cluster_id": "web"}}],
         "unsent_emails": [{"detail_type": "Problem Opened", "detail": {"cluster_id": "web"}}],
+        "unsent_entries": [HISTORY_ENTRY],
     },
     "dry_runs": {
         "at_ms": 7_000,

@@ -5,6 +5,7 @@ Concurrency contract:
     - One write stores a cluster's new alert states together with their notifications. A second
       write removes the notifications that AWS has accepted, and the next run retries the others.
     - A crash between the two writes can therefore repeat a notification, but cannot lose it.
+    - The history entries of the alerts are stored and removed in the same way.
 """
 
 from __future__ import annotations
@@ -14,13 +15,15 @@ from dataclasses import asdict, dataclass, replace
 from itertools import dropwhile
 from typing import Any, Protocol
 
+from eip_contract.history import HistoryEntry
+
 from eip_arbiter.arbitration.notifications import Notification, Notifier
 from eip_arbiter.health.checker import FleetReader
 from eip_arbiter.health.models import CRITICAL, CheckResult, DryRuns
 from eip_arbiter.ports import StoreError, Telemetry
 
 MAX_UNSENT = 20
-"""How many unsent events and emails a cluster keeps. The others remain only in the history."""
+"""How many unsent events, emails and history entries a cluster keeps of each."""
 
 
 class CheckStore(FleetReader, Protocol):
@@ -63,16 +66,22 @@ class Mailer(Protocol):
 
 
 def enqueue(
-    result: CheckResult, alerts: Sequence[Notification], moves: Sequence[Notification]
+    result: CheckResult,
+    alerts: Sequence[Notification],
+    moves: Sequence[Notification],
+    entries: Sequence[HistoryEntry],
 ) -> CheckResult:
-    """Return the result with more notifications to deliver.
+    """Return the result with more notifications to deliver, and more history entries to write.
 
     A move is queued only as an email, because the arbiter sent its event when it moved the IP.
     """
+    # The evidence of a large cluster could make a full queue exceed DynamoDB's size limit.
+    entries = [replace(entry, evidence={}) for entry in entries]
     return replace(
         result,
         unsent_events=_limit([*result.unsent_events, *map(asdict, alerts)]),
         unsent_emails=_limit([*result.unsent_emails, *map(asdict, [*moves, *alerts])]),
+        unsent_entries=(*result.unsent_entries, *entries)[-MAX_UNSENT:],
     )
 
 
@@ -90,6 +99,7 @@ class Delivery:
     Attributes:
         notifier: Sends the events.
         mailer: Sends the email.
+        write_history: Writes entries to the history, and returns the versions of the written ones.
         store: Records which notifications are left.
         telemetry: Logs failed writes.
         has_time: Returns False if the remaining notifications must be left to the next run.
@@ -97,6 +107,7 @@ class Delivery:
 
     notifier: Notifier
     mailer: Mailer
+    write_history: Callable[[Sequence[HistoryEntry]], Sequence[int]]
     store: CheckStore
     telemetry: Telemetry
     has_time: Callable[[], bool]
@@ -117,12 +128,16 @@ class Delivery:
                 result,
                 unsent_events=tuple(dropwhile(self._send_event, result.unsent_events)),
                 unsent_emails=() if is_emailed else result.unsent_emails,
+                unsent_entries=tuple(dropwhile(self._write_entry, result.unsent_entries)),
             )
             if remaining != result:
                 self._save(cluster_id, remaining)
 
     def _send_event(self, entry: Mapping[str, Any]) -> bool:
         return self.has_time() and self.notifier.send(Notification(**entry))
+
+    def _write_entry(self, entry: HistoryEntry) -> bool:
+        return self.has_time() and bool(self.write_history([entry]))
 
     def _save(self, cluster_id: str, result: CheckResult) -> None:
         try:
