@@ -21,6 +21,7 @@ def end_maintenance(cluster, node):
     with expect_starts(cluster, 0, gap_seconds=0):
         page.run_on_node(node, "pcs resource refresh", "--force")
         cluster.observe(1)
+        cluster.wait(lambda: f"Started {node}" in cluster.run("crm_mon -1"), "crm_mon shows it")
         cluster.run("pcs property set maintenance-mode=false")
         cluster.wait_until_ready()
     assert cluster.active == node
