@@ -61,8 +61,7 @@ def _share_signing_key(subscription_class: Any) -> None:
     Moto generates a key for each subscription during its first `Publish` call. That can take longer
     than a Lambda function waits for SNS, and the function's retry would send a duplicate email.
     """
-    key = subscription_class.private_key(None)
-    subscription_class.private_key = lambda _subscription: key
+    subscription_class._private_key = subscription_class._private_key.func(None)
 
 
 def _cache_expressions(condition_parser: Any, update_module: Any) -> None:
