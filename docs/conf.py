@@ -99,7 +99,7 @@ man_pages = [
     ),
 ]
 # The generated man pages are committed, so their date must not change with every build.
-today = "2027-01-09"
+today = "2027-01-10"
 copyright = ""  # noqa: A001 - Sphinx defines this name.
 
 
