@@ -6,11 +6,13 @@ from dataclasses import replace
 
 import pytest
 from eip_arbiter.arbitration.notifications import PROBLEM_OPENED
+from eip_arbiter.aws.ec2 import Ec2
 from eip_contract.history import HistoryEntry
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import LocalReconciler
+from tests.support.stack_fixtures import NewCluster
 from tools.lab.emulator.cloud import AwsEmulator
 
 
@@ -74,6 +76,23 @@ class TestFailedWrite:
         entries = local.fleet.read_history(cluster.id, 10)
         assert [each.at_ms for each in entries if each.rule == "problem"] == [alerted_at_ms]
         assert scheduled.last_check.unsent_entries == ()
+
+    def test_one_failed_write_leaves_the_entries_of_all_clusters_to_the_next_run(
+        self, aws: AwsEmulator, local: LocalArbiter, new_cluster: NewCluster
+    ) -> None:
+        clusters = [new_cluster() for _ in range(3)]
+        for cluster in clusters:
+            local.settle_on_n1(cluster)
+        scheduled = LocalReconciler(local, clusters[0])
+        scheduled.reconciler = replace(scheduled.reconciler, ec2=Ec2(local.ec2))
+        throttle_history_writes(aws)
+        scheduled.run_once(600)
+        alerts = [each for each in scheduled.notifier.records if each.detail_type == PROBLEM_OPENED]
+        assert {each.detail["cluster_id"] for each in alerts} >= {each.id for each in clusters}
+        assert str(local.telemetry).count("History write failed") == 1
+        aws.faults.clear()
+        scheduled.run_once()
+        assert [list_rules(local, each).count("problem") for each in clusters] == [1, 1, 1]
 
     def test_silence_reports_no_success_and_can_be_repeated(
         self, aws: AwsEmulator, local: LocalArbiter, cluster: Cluster

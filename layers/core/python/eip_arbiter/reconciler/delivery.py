@@ -5,7 +5,7 @@ Concurrency contract:
     - One write stores a cluster's new alert states together with their notifications. A second
       write removes the notifications that AWS has accepted, and the next run retries the others.
     - A crash between the two writes can therefore repeat a notification, but cannot lose it.
-    - The history entries of the alerts are stored and removed in the same way.
+    - The history entries of the alerts are stored and removed by the same two writes.
 """
 
 from __future__ import annotations
@@ -121,6 +121,7 @@ class Delivery:
         }
         down_ids = sorted(id_ for id_, result in results.items() if result.down_resources)
         is_emailed = bool(changes) and self.has_time() and self.mailer.send(changes, down_ids)
+        is_writable = True
         for cluster_id in sorted(results, key=lambda each: not results[each].down_resources):
             result = results[cluster_id]
             # The first failure stops a cluster's events, so that they stay in order.
@@ -128,8 +129,11 @@ class Delivery:
                 result,
                 unsent_events=tuple(dropwhile(self._send_event, result.unsent_events)),
                 unsent_emails=() if is_emailed else result.unsent_emails,
-                unsent_entries=tuple(dropwhile(self._write_entry, result.unsent_entries)),
             )
+            # Each write that times out would delay the events of the remaining clusters.
+            if is_writable:
+                entries = tuple(dropwhile(self._write_entry, result.unsent_entries))
+                remaining, is_writable = replace(remaining, unsent_entries=entries), not entries
             if remaining != result:
                 self._save(cluster_id, remaining)
 
