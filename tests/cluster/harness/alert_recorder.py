@@ -106,7 +106,7 @@ class AlertRecorder:
         }
         power_off_times = [at for times in power_losses.values() for at in times]
         reports_due = [at + Limit.HEARTBEAT.seconds for at in power_off_times]
-        failed_starts = map(parse_log_time, search(_FAILED_START))
+        failed_starts = tuple(map(parse_log_time, search(_FAILED_START)))
         aws_losses = [start for start, _ in _find_intervals(self._without_aws)]
         agent_losses = [start for start, _ in _find_intervals(self._unmonitored)]
         failed_monitors = tuple(map(parse_log_time, search(_FAILED_MONITOR)))
@@ -119,6 +119,7 @@ class AlertRecorder:
             alerts=tuple(self.alerts),
             detections=(*reports_due, *failed_monitors),
             failed_monitors=failed_monitors,
+            failed_starts=failed_starts,
             node_losses=tuple(map(parse_log_time, search(_LOST_NODE))),
             recoveries=parse_recoveries(recovery_lines, power_losses),
             switchovers=tuple(self._switchovers.values()),

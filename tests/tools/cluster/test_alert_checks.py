@@ -89,6 +89,11 @@ CASES = {
         build(20, 371, failed_monitors=[0]),
         "down_resolves",
     ),
+    "late resolution after a failed start": (
+        build(20, 369, failed_starts=[-79]),
+        build(20, 369, failed_starts=[-81]),
+        "down_resolves",
+    ),
     "no resolution": (build(20, unreachable=[(210, inf)]), build(20), "down_resolves"),
     "open while disabled": (
         build(20, 179, deliberate_stops=[(90, 195)]),
