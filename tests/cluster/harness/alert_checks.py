@@ -67,7 +67,7 @@ class AlertRecord:
         alerts: The notifications, in order.
         detections: When a monitor failed, or the report of a node without power was due.
         failed_monitors: When a monitor failed. The service then needs time to count as recovered.
-        failed_starts: When a start or a promotion failed, which has the same effect.
+        failed_starts: When a start or a promotion failed. The service then needs that time too.
         node_losses: When Pacemaker logged the loss of a node.
         recoveries: When Pacemaker was starting, stopping, promoting, demoting or fencing.
         switchovers: When an operator requested a switchover.
@@ -223,7 +223,7 @@ def _check_down_resolves(record: AlertRecord) -> Iterator[Violation]:
         (gap.end, gap.end + _MAX_RECOVERY_SECONDS)
         for gap in record.gaps
         if any(gap.start <= at <= gap.end for at in record.failed_monitors)
-        # An outage that begins during a recovery makes the recovery start over.
+        # An outage that begins soon after a failed start makes that recovery start over.
         or any(gap.start - _MAX_RECOVERY_SECONDS <= at <= gap.end for at in record.failed_starts)
     ]
     for opened_at, resolved_at in record.list_incidents():

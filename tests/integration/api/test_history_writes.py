@@ -29,7 +29,7 @@ def check_without_n2(scheduled: LocalReconciler) -> None:
 
 
 def raise_alert(local: LocalArbiter, cluster: Cluster) -> LocalReconciler:
-    """Stop the clock at the reconciler's run that sends an alert."""
+    """Run the reconciler until it sends an alert."""
     scheduled = LocalReconciler(local, cluster)
     for _ in range(10):
         check_without_n2(scheduled)

@@ -5,7 +5,7 @@ Concurrency contract:
     - One write stores a cluster's new alert states together with their notifications. A second
       write removes the notifications that AWS has accepted, and the next run retries the others.
     - A crash between the two writes can therefore repeat a notification, but cannot lose it.
-    - The history entries of the alerts are stored and removed by the same two writes.
+    - The same two writes queue and dequeue the alerts' history entries.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from eip_arbiter.health.models import CRITICAL, CheckResult, DryRuns
 from eip_arbiter.ports import StoreError, Telemetry
 
 MAX_UNSENT = 20
-"""How many unsent events, emails and history entries a cluster keeps of each."""
+"""The maximum length of a cluster's queues of events, emails and history entries."""
 
 
 class CheckStore(FleetReader, Protocol):
@@ -94,7 +94,7 @@ def _limit(queue: list[Mapping[str, Any]]) -> tuple[Mapping[str, Any], ...]:
 
 @dataclass(frozen=True)
 class Delivery:
-    """Sends the unsent notifications at the end of a run.
+    """Sends the unsent notifications at the end of a run, and writes their history entries.
 
     Attributes:
         notifier: Sends the events.
@@ -130,10 +130,12 @@ class Delivery:
                 unsent_events=tuple(dropwhile(self._send_event, result.unsent_events)),
                 unsent_emails=() if is_emailed else result.unsent_emails,
             )
-            # Each write that times out would delay the events of the remaining clusters.
+            # One failed write stops the history writes of all clusters, because each further
+            # timeout would delay the remaining events.
             if is_writable:
                 entries = tuple(dropwhile(self._write_entry, result.unsent_entries))
-                remaining, is_writable = replace(remaining, unsent_entries=entries), not entries
+                remaining = replace(remaining, unsent_entries=entries)
+                is_writable = not entries
             if remaining != result:
                 self._save(cluster_id, remaining)
 
