@@ -1,12 +1,13 @@
 #!/bin/sh
 # Install the missing Debian packages for the tests and the lab. Needs root.
+# With --all, also install what tools/lab/pacemaker_build.py needs.
 set -eu
 # The Makefile, and the tests that clone the checkout
 packages="git make python3-venv"
 # The commands in the documentation
 packages="$packages jq"
 # Real clusters
-packages="$packages awscli ca-certificates corosync crmsh curl iproute2 iptables libxml2-utils nftables procps"
+packages="$packages awscli ca-certificates corosync crmsh curl iproute2 iptables iputils-ping libxml2-utils nftables procps"
 packages="$packages pacemaker pacemaker-cli-utils pcs resource-agents systemd util-linux"
 packages="$packages corosync-qdevice corosync-qnetd"
 # The services and the fence agent of the real-cluster scenarios. fence_aws needs boto3 and requests.
@@ -20,6 +21,12 @@ packages="$packages ansible-core"
 packages="$packages debootstrap"
 # The dashboard's browser tests
 packages="$packages chromium chromium-driver"
+if [ "${1-}" = --all ]; then
+    packages="$packages autoconf automake autopoint gcc gettext libtool pkg-config xsltproc xz-utils"
+    packages="$packages libbz2-dev libdbus-1-dev libglib2.0-dev libgnutls28-dev libltdl-dev libpam0g-dev"
+    packages="$packages libqb-dev libxml2-dev libxslt1-dev uuid-dev"
+    packages="$packages libcfg-dev libcmap-dev libcorosync-common-dev libcpg-dev libquorum-dev"
+fi
 missing=
 for package in $packages; do
     dpkg-query -W -f '${Status}' "$package" 2>/dev/null | grep -q 'ok installed' || missing="$missing $package"

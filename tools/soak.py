@@ -25,13 +25,30 @@ from tools.source_tree import ROOT
 RUN = f"{os.path.relpath(sys.executable, ROOT)} -m"
 PYTEST = f"{RUN} pytest"
 PARALLEL = "-n 4"
+RANDOM_CHORES = "-k test_chores_cost_no_more tests/cluster/test_chores.py"
+PACEMAKER_ARCHIVE = os.environ.get(
+    "PACEMAKER_ARCHIVE",
+    "https://github.com/ClusterLabs/pacemaker/archive/refs/tags/Pacemaker-2.1.7.tar.gz",
+)
+# Unlike Debian's builds, this one calls the roles Master and Slave, and has a default stickiness.
+ON_OTHER_BUILD = (
+    f"{RUN} tools.lab.pacemaker_build {shlex.quote(PACEMAKER_ARCHIVE)} --sh bash"
+    " --configure='--enable-compat-2.0 --with-resource-stickiness-default=1' --"
+)
 
 # The test paths come last in each pytest command, so that `run_command` can replace them.
 FIXED_PARTS = {
     "tests": [f"{PYTEST} {PARALLEL} -m nightly --ignore=tests/cluster tests/"],
     "cluster": [
-        f"{PYTEST} {PARALLEL} -m 'nightly and not needs_idle_machine' tests/cluster",
-        f"{PYTEST} -m 'nightly and needs_idle_machine' tests/cluster",
+        f"{PYTEST} {PARALLEL} --shard $SHARD -m 'nightly and not needs_idle_machine' tests/cluster",
+        f"{PYTEST} --shard $SHARD -m 'nightly and needs_idle_machine' tests/cluster",
+    ],
+    "upstream": [
+        (
+            f"{ON_OTHER_BUILD} {PYTEST} {PARALLEL} -m 'not nightly'"
+            " tests/cluster tests/pacemaker tests/generated_clusters"
+        ),
+        f"{ON_OTHER_BUILD} {PYTEST} {PARALLEL} {RANDOM_CHORES}",
     ],
     "distros": [f"{RUN} tools.lab.distributions"],
 }
@@ -42,6 +59,7 @@ RANDOM_PARTS = {
     "faults": [
         f"CLUSTER_FIRST_SEED=$SEED CLUSTER_SEEDS={FULL_CYCLE} {PYTEST} tests/cluster/test_random.py"
     ],
+    "chores": [f"CHORES_SEED=$SEED CHORES_COUNT=60 {PYTEST} -n 3 {RANDOM_CHORES}"],
     "hostile": [
         f"{RUN} tests.support.agent.hostile --inputs 20000 --seed $SEED --python $AGENT_PYTHON",
         f"{PYTEST} --hypothesis-profile=soak --hypothesis-seed=$SEED tests/unit",
@@ -90,6 +108,9 @@ def main() -> int:
         help="the time that the random parts share; each finishes at least one batch",
     )
     parser.add_argument("--only", choices=parts, help="run only this part")
+    parser.add_argument(
+        "--shard", default="1/1", metavar="K/N", help="run the Kth of N shares of the part cluster"
+    )
     arguments = parser.parse_args()
     seconds = 60 * arguments.minutes / (1 if arguments.only else len(RANDOM_PARTS))
     failures: list[str] = []
@@ -97,7 +118,7 @@ def main() -> int:
         for part in [arguments.only] if arguments.only else parts:
             if part in FIXED_PARTS:
                 for command in FIXED_PARTS[part]:
-                    failures += run_command(command)
+                    failures += run_command(command.replace("$SHARD", shlex.quote(arguments.shard)))
             else:
                 failures += run_random_part(RANDOM_PARTS[part], seconds)
     finally:  # Print the failures after Ctrl-C too.

@@ -1,6 +1,6 @@
 """Starts a cluster for each case, and checks every scenario. See `tests.cluster.harness`.
 
-Each test file runs in its own sandbox, which leaves nothing behind on the machine.
+The tests run in a sandbox, which leaves nothing behind on the machine.
 """
 
 import dataclasses
@@ -9,23 +9,24 @@ import shutil
 import socket
 import subprocess
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 
-from tests import ROOT
-from tests.cluster.harness import MEASUREMENTS_PROPERTY, fork_server
+from tests.cluster.harness import LOG_FOLDER, MEASUREMENTS_PROPERTY, fork_server
 from tests.cluster.harness.cluster import Cluster
 from tests.cluster.harness.observer import Outcome, run_case
 from tests.cluster.harness.scenario import Case, list_parameters
 from tests.cluster.harness.variants import VARIANTS, find_missing_packages, start_cluster
 from tests.support.prerequisites import require
 from tools.lab.cluster import sandbox
-from tools.lab.cluster.node import BASE_IMAGE, CLEAN_ENVIRONMENT
+from tools.lab.cluster.node import BASE_IMAGE, CLEAN_ENVIRONMENT, SHARED
 from tools.lab.cluster.pytest_plugin import (
     pytest_runtest_logreport,
     pytest_runtest_protocol,
     pytest_runtest_setup,
+    pytest_runtestloop,
     pytest_sessionstart,
     pytest_timeout_set_timer,
 )
@@ -34,13 +35,12 @@ __all__ = [
     "pytest_runtest_logreport",
     "pytest_runtest_protocol",
     "pytest_runtest_setup",
+    "pytest_runtestloop",
     "pytest_sessionstart",
     "pytest_timeout_set_timer",
 ]
 
 NODE_PYTHON = "/usr/bin/python3"
-LOG_FOLDER = ROOT / "build/cluster-logs"
-"""Receives the logs of the nodes and of the AWS emulator after a case has failed."""
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
@@ -110,16 +110,17 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
 
 @pytest.fixture(scope="session", autouse=True)
 def _start_fork_server() -> Iterator[None]:
-    """Make the nodes run `pcs` through `fork_server`."""
+    """Make the nodes run `pcs` and the AWS CLI through `fork_server`."""
     if not sandbox.is_inside():
         yield
         return
-    address = str(sandbox.STATE / "fork-server.sock")
+    address = str(SHARED / "fork-server.sock")
     for launcher, module in fork_server.MODULE_BY_LAUNCHER.items():
         client = BASE_IMAGE / launcher.lstrip("/")
         client.parent.mkdir(parents=True, exist_ok=True)
         client.write_text(fork_server.CLIENT_TEMPLATE.format(address=address, module=module))
         client.chmod(0o755)
+    Path(address).unlink(missing_ok=True)
     with socket.create_server(address, family=socket.AF_UNIX) as listener:
         command = [NODE_PYTHON, "-I", fork_server.__file__, str(listener.fileno())]
         server = subprocess.Popen(command, pass_fds=[listener.fileno()], env=CLEAN_ENVIRONMENT)

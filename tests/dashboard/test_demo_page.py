@@ -43,7 +43,7 @@ SIZES = {"phone": (390, 600), "desktop": (1200, 500)}
 SERVED, NOTICE = "The client is served by n1", "the state is unknown"
 CLIENT = SimpleNamespace(since=lambda *_: [Event(0.0, "client", "n1", "")])
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.nightly, pytest.mark.timeout(300)]
 
 
 class Page:

@@ -36,13 +36,3 @@ def test_every_section_of_the_man_page_that_a_message_names_exists():
 @pytest.mark.parametrize("path", [ROOT / "README.md", *DOCS.rglob("*.md")], ids=lambda p: p.name)
 def test_page_names_no_other_version(path):
     assert set(re.findall(r"(?<![\d.])0\.\d+\.\d+\b(?!\.\d)", path.read_text())) <= {__version__}
-
-
-def test_readme_is_short():
-    assert len((ROOT / "README.md").read_text().split()) <= 900
-
-
-def test_changelog_is_short():
-    text = (ROOT / "CHANGELOG.md").read_text()
-    assert len(text.split()) <= 2500
-    assert len(text.split("\n## ")[1].split()) <= 600

@@ -26,7 +26,7 @@ from tests.generated_clusters.properties import (
 )
 from tests.generated_clusters.runs import CI_SEEDS, check_cluster
 
-pytestmark = pytest.mark.timeout(900)  # A test can need all seeds.
+pytestmark = [pytest.mark.nightly, pytest.mark.timeout(900)]  # A test can need all seeds.
 
 
 def find_first_violation(check: Property) -> str:

@@ -87,11 +87,11 @@ def local(module_arbiter: LocalArbiter) -> Iterator[LocalArbiter]:
     module_arbiter.arbiter = arbiter
 
 
-@pytest.fixture(params=["memory", pytest.param("dynamodb", marks=pytest.mark.slow)])
+@pytest.fixture(params=["memory", pytest.param("dynamodb", marks=pytest.mark.nightly)])
 def each_store(
     request: pytest.FixtureRequest, aws: AwsEmulator, local: LocalArbiter
 ) -> Iterator[None]:
-    """Run a test of the arbiter's logic on the in-memory store, and in CI also on DynamoDB.
+    """Run a test of the arbiter's logic on the in-memory store, and nightly also on DynamoDB.
 
     Calls to the emulated DynamoDB take most of the time of such a test. The test must not invoke a
     Lambda function, or use the table directly.

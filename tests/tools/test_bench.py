@@ -14,7 +14,7 @@ import pytest
 from eip_arbiter.aws.state_updates import encode_state_response
 
 from tests import ROOT
-from tests.cluster.harness import MEASUREMENTS_PROPERTY
+from tests.cluster.harness import CONTROLS_VARIABLE, MEASUREMENTS_PROPERTY
 from tests.support import builders
 from tools.bench import RESULTS_FILE, downtime_tables, page, scale, scenarios, store
 from tools.bench.downtime_tables import CASES, SERVICES, SOLUTIONS
@@ -59,7 +59,8 @@ def test_pages_match_recorded_results() -> None:
         assert path.read_text() == text, "Run: make bench ARGS=--page-only"
 
 
-def test_every_benchmark_has_its_own_existing_scenario() -> None:
+def test_every_benchmark_has_its_own_existing_scenario(monkeypatch) -> None:
+    monkeypatch.setenv(CONTROLS_VARIABLE, "1")
     cells = [cell for cell in product(SERVICES, CASES, SOLUTIONS) if scenarios.has_cell(*cell)]
     assert {case for _, case, _ in cells} == set(CASES)
     node_ids = [scenarios.get_node_id(*cell) for cell in cells]

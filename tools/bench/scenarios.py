@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from tests.cluster.harness import MEASUREMENTS_PROPERTY
+from tests.cluster.harness import CONTROLS_VARIABLE, MEASUREMENTS_PROPERTY
 from tools.bench import store
 from tools.bench.downtime_tables import DEFAULT_CASES, SOLUTIONS
 from tools.bench.pytest_runner import run_test
@@ -92,6 +93,7 @@ def convert_to_run(properties: Mapping[str, Any]) -> dict[str, Any] | None:
 
 def measure_downtime(file: Path, service: str, case: str, solution: str, count: int) -> bool:
     """Repeat a case, save the results after each run, and return True if every run succeeded."""
+    os.environ[CONTROLS_VARIABLE] = "1"
     node_id, runs = get_node_id(service, case, solution), []
     for number in range(1, count + 1):
         print(f"Run {number} of {count}: {node_id}", flush=True)

@@ -8,10 +8,12 @@ package, and runs as an unprivileged user as it does under systemd.
 from __future__ import annotations
 
 import contextlib
+import functools
 import subprocess
 import sys
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -186,11 +188,15 @@ def install_agents(environment: Environment, **settings: str) -> None:
     """Install and start the agents with the given settings, without configuring Pacemaker."""
     cluster = environment.cluster
     cluster.install(_PACKAGE, build_package())
-    for name in cluster.nodes:
+
+    def install(name: str) -> None:
         cluster.run(name, ["dpkg", "--no-triggers", "--install", _PACKAGE])
         config = build_agent_config(environment.aws, name, **settings)
         cluster.node(name).install("/etc/eip-agent/eip-agent.conf", config)
         start_agent(cluster, name)
+
+    with ThreadPoolExecutor(len(cluster.nodes)) as pool:
+        list(pool.map(install, cluster.nodes))
     environment.at_boot.append(start_agent)
 
 
@@ -220,6 +226,7 @@ def _has_agent_set_its_name(node: Node) -> bool:
     return False
 
 
+@functools.cache
 def build_package(kind: str = "deb") -> Path:
     """Build the package ("deb") or the example's installer ("example"), and return its path."""
     build = [sys.executable, str(ROOT / "node_agent/packaging/build.py"), "--only", kind]

@@ -25,6 +25,11 @@ work=$1
 mount -t tmpfs tmpfs "$work"
 mkdir "$work/upper" "$work/work" "$work/root"
 mount -t overlay overlay -o "lowerdir=$2,upperdir=$work/upper,workdir=$work/work" "$work/root"
+if mountpoint -q "$2/usr"; then # An overlay omits the mounts in its lower directory.
+    mkdir "$work/usr" "$work/usr.work"
+    mount -t overlay overlay -o "lowerdir=$2/usr,upperdir=$work/usr,workdir=$work/usr.work" \
+        "$work/root/usr"
+fi
 cd "$work/root"
 mount -t proc proc proc
 mount -t sysfs sysfs sys
@@ -37,6 +42,7 @@ mount -t devpts -o newinstance,ptmxmode=0666 devpts dev/pts
 ln -s pts/ptmx dev/ptmx
 ln -s /proc/self/fd dev/fd
 mount -t tmpfs -o mode=755 tmpfs run
+[ -z "$3" ] || mount --bind --mkdir "$3" ".$3"
 mount -t tmpfs -o mode=1777 tmpfs tmp
 cp -r "$work.input" srv/input
 rm -rf etc/systemd/system/*.wants etc/machine-id
@@ -109,12 +115,18 @@ class SystemdContainer:
         files: Files to copy to /srv/input in the container.
         prepare: A shell script that runs in the container before systemd starts.
         system: The root directory on which the container is based.
+        shared: A directory in /run that the container sees under the same path.
     """
 
     def __init__(
-        self, folder: Path, files: Sequence[Path], prepare: str, system: Path = Path("/")
+        self,
+        folder: Path,
+        files: Sequence[Path],
+        prepare: str,
+        system: Path = Path("/"),
+        shared: Path | None = None,
     ) -> None:
-        self._system = system
+        self._system, self._shared = system, shared
         self._folder = folder
         # A process ID is not unique enough, because each sandbox has its own.
         self._cgroup = _find_cgroup2_mount() / f"eip-booted-{secrets.token_hex(4)}"
@@ -131,7 +143,8 @@ class SystemdContainer:
         join = f'echo $$ > {self._cgroup}/cgroup.procs && exec "$@"'
         flags = [f"--{namespace}" for namespace in _NAMESPACES]
         unshare = ["unshare", *flags, "--fork", "--kill-child", "--"]
-        boot = ["sh", "-c", _BOOT_SCRIPT, str(SYSTEMD), str(self._folder), str(self._system)]
+        paths = SYSTEMD, self._folder, self._system, self._shared or ""
+        boot = ["sh", "-c", _BOOT_SCRIPT, *map(str, paths)]
         log = Path(f"{self._folder}.log")
         with log.open("wb") as output:
             self._process = subprocess.Popen(

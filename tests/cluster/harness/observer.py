@@ -5,7 +5,6 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from itertools import groupby
 from math import inf
 
 from tests.cluster.harness import alert_checks
@@ -118,15 +117,8 @@ def _measure(cluster: Cluster, first_node: str, down_alerts: int | None) -> Meas
     return Measurements(
         downtime_seconds=round(sum(cluster.measure_gaps(), 0.0), 2),
         lost_writes=None if lost_writes is None else len(lost_writes),
-        moves=max(_count_moves(cluster, ip, first_node) for ip in cluster.world.resources),
+        moves=max(cluster.count_moves(ip, first_node) for ip in cluster.world.resources),
         restarts=cluster.count_restarts(),
         fenced_nodes=len(cluster.fencing.fenced) if cluster.fencing.is_enabled else None,
         down_alerts=down_alerts,
     )
-
-
-def _count_moves(cluster: Cluster, resource: str, first_node: str) -> int:
-    """Count the changes of a floating IP's instance, ignoring the periods in which it had none."""
-    targets = [move.to_instance for move in cluster.world.moves(resource, cluster.started_at)]
-    instances = [cluster.world.nodes[first_node].instance_id, *filter(None, targets)]
-    return len(list(groupby(instances))) - 1

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
 import pytest
 
+from tests.cluster.harness import CONTROLS_VARIABLE
 from tests.cluster.harness.checks import Limits, Violation
 
 _MARKER = "scenario"
@@ -86,17 +88,19 @@ def scenario(
     Args:
         *variants: Keys of `VARIANTS`.
         in_ci: Run the case for every change. All other cases run nightly.
-        has_control: Also run the scenario on the control, which is measured but not checked.
+        has_control: The scenario can also run on the control, which is measured but not checked.
+            See `CONTROLS_VARIABLE`.
         active_node: The node that runs the service at first, unless the service is a database.
         migrates_from: A key of `STOCK_AGENTS`. The cluster then starts with that resource agent,
             and without EIP Arbiter.
         known_defect: Makes the case a strict expected failure.
-        has_tuned_control: Also run the scenario on a control in which Pacemaker ignores a failed
-            monitor of `awseip`.
+        has_tuned_control: The same for a control in which Pacemaker ignores a failed monitor of
+            `awseip`.
         needs_idle_machine: The result depends on the machine's speed, so the case must run alone.
             That always applies to a control, whose only purpose is a measurement.
         **limits: The fields of `Limits`.
     """
+    assert not (in_ci and needs_idle_machine), "CI runs its cases beside other tests"
     cases = [
         Case(
             name,
@@ -120,6 +124,8 @@ def list_parameters(test: pytest.Item) -> Iterator[Any]:
         for case in marker.args[0]:
             name = "-from-".join(filter(None, (case.variant, case.migrates_from)))
             yield pytest.param(case, id=name, marks=build_marks(case))
+            if not os.environ.get(CONTROLS_VARIABLE):
+                continue
             control = replace(case, is_control=True, in_ci=False, known_defect=None)
             if case.has_control:
                 yield pytest.param(control, id=f"{name}-control", marks=build_marks(control))

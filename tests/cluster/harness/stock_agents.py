@@ -12,6 +12,7 @@ from functools import partial
 
 from tests.cluster.harness import IP_RESOURCE
 from tools.lab.cluster.network import AWS_INTERFACE
+from tools.lab.cluster.node import PATH
 from tools.lab.environment import Environment
 
 POLICY_NAME = "stock-agent"
@@ -129,8 +130,8 @@ def _install_aws_cli(environment: Environment) -> str:
     cluster.install(
         f"{_FOLDER}/aws",
         "#!/bin/sh\n"
-        f"export AWS_CONFIG_FILE={_FOLDER}/config\n"
-        f'exec /usr/bin/aws --endpoint-url "{aws.endpoint_url}" "$@"\n',
+        f"export AWS_CONFIG_FILE={_FOLDER}/config PATH={PATH}\n"
+        f'exec aws --endpoint-url "{aws.endpoint_url}" "$@"\n',
         mode=0o755,
     )
     for name, node in environment.world.nodes.items():

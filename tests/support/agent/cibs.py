@@ -101,7 +101,7 @@ def cib(
             "</lrm></node_state>"
         )
     return (
-        "<cib crm_feature_set='3.14.0' validate-with='pacemaker-3.7' epoch='9' num_updates='1'"
+        "<cib crm_feature_set='3.11.0' validate-with='pacemaker-3.7' epoch='9' num_updates='1'"
         " admin_epoch='0' have-quorum='1' dc-uuid='1'><configuration><crm_config>"
         f"<cluster_property_set id='cib-bootstrap-options'>{pairs}</cluster_property_set>"
         f"</crm_config><nodes>{node_entries}</nodes><resources>{resources}</resources>"

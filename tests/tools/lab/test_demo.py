@@ -81,12 +81,14 @@ def test_downtime_of_awseip_is_that_of_the_benchmark(sentence: str, event: str) 
     assert f" {float(seconds_for_nginx):.0f} s of downtime" in sentence
 
 
+@pytest.mark.nightly
 def test_node_moves_the_ip_while_the_arbiter_is_down(tmp_path: Path) -> None:
     output, values = run_demo(tmp_path, "--scenarios", "arbiter-outage")
     assert re.search("(?s)Lambda fails.*are served by.*moved the IP itself.*works again", output)
     assert (values["arbiter-outage"]["moves"], values["arbiter-outage"]["rule"]) == (1, "fallback")
 
 
+@pytest.mark.nightly
 def test_verbose_output_adds_rules_terms_claims_and_grants(tmp_path: Path) -> None:
     output, values = run_demo(tmp_path, "--verbose", "--scenarios", "forced-failover")
     assert [term for term in INTERNAL_TERMS if not re.search(term, output)] == []

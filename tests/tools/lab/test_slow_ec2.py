@@ -26,6 +26,7 @@ def run_scenarios(deployment: Deployment, names: list[str]) -> list[Result]:
     return [demo.run_scenario(name) for name in names]
 
 
+@pytest.mark.nightly
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("seconds", [*map(float, os.environ.get("EC2_SECONDS", "4").split())])
 def test_slow_ec2_causes_no_extra_move_and_no_early_url_timeout(
@@ -47,6 +48,7 @@ def test_slow_ec2_causes_no_extra_move_and_no_early_url_timeout(
         assert float(waited[1]) > function_timeout, failure
 
 
+@pytest.mark.nightly
 @pytest.mark.timeout(300)
 def test_failover_succeeds_when_some_calls_take_5_to_10_seconds(tmp_path: Path) -> None:
     with simulated_deployment(tmp_path) as deployment:

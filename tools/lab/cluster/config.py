@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import subprocess
 from typing import TYPE_CHECKING
+from xml.etree import ElementTree as ET
 from xml.sax.saxutils import quoteattr
 
 from tools.lab.cluster.network import AWS_ADDRESS, get_ring_address
@@ -90,14 +92,19 @@ def build_initial_cib(properties: Mapping[str, str], defaults: Mapping[str, str]
 
     A property or a default with an empty value is left out, so Pacemaker's own default applies.
     """
+    # The schema and the default stickiness depend on Pacemaker's version and build options.
+    empty = ET.fromstring(subprocess.check_output(["/usr/sbin/cibadmin", "--empty"]))  # noqa: S314
+    values = {pair.attrib["name"]: pair.attrib["value"] for pair in empty.iter("nvpair")}
+    values |= {name: value for name, value in defaults.items() if value}
     section = ""
-    if pairs := _format_nvpairs("default", defaults):
+    if pairs := _format_nvpairs("default", values):
         section = (
             f'<rsc_defaults><meta_attributes id="build-resource-defaults">{pairs}'
             "</meta_attributes></rsc_defaults>"
         )
     return (
-        '<cib crm_feature_set="3.16.1" validate-with="pacemaker-3.9" admin_epoch="0" epoch="1"'
+        f'<cib crm_feature_set="{empty.get("crm_feature_set")}"'
+        f' validate-with="{empty.get("validate-with")}" admin_epoch="0" epoch="1"'
         ' num_updates="0"><configuration><crm_config>'
         f'<cluster_property_set id="cib-bootstrap-options">{_format_nvpairs("option", properties)}'
         "</cluster_property_set></crm_config><nodes/><resources/><constraints/>"

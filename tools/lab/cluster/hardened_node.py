@@ -7,12 +7,14 @@ import sys
 from collections.abc import Sequence
 
 from tools.lab.cluster import network
+from tools.lab.cluster.node import BASE_IMAGE
 from tools.lab.cluster.systemd_node import SystemdNode
 
 _TIMEOUT_SECONDS = 180
 _PREPARE = """
 hostname {name}
 echo {name} > /etc/hostname
+cp -r {image}/. /
 
 # Keep the node from changing or rebooting the host's kernel.
 [ ! -e /proc/sysrq-trigger ] || mount --bind /dev/null /proc/sysrq-trigger
@@ -43,7 +45,9 @@ class HardenedNode(SystemdNode):
     def create_disk(self, corosync_conf: str, cib: str) -> None:
         """Prepare the cluster's configuration for the boot."""
         super().create_disk(corosync_conf, cib)
-        self.prepare = _PREPARE.format(name=self.name, corosync_conf=corosync_conf, cib=cib)
+        self.prepare = _PREPARE.format(
+            name=self.name, image=BASE_IMAGE, corosync_conf=corosync_conf, cib=cib
+        )
         (self.disk / "var").mkdir(parents=True)
 
     def boot(self) -> None:

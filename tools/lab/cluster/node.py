@@ -29,7 +29,9 @@ PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 CLEAN_ENVIRONMENT: Mapping[str, str] = {"PATH": PATH, "LANG": "C.UTF-8"}
 """The default environment of a systemd unit. A node inherits no variables from the caller."""
 
-BASE_IMAGE = STATE / "image"
+SHARED = STATE / "shared"
+"""A directory that every node sees under the same path, even a node with systemd."""
+BASE_IMAGE = SHARED / "image"
 """If this directory exists, its contents are copied to the disk of each new node."""
 
 _COPY_ON_WRITE = ("/etc", "/tmp", "/usr", "/var")  # noqa: S108
@@ -62,7 +64,10 @@ class Node:
         home: The directory in the sandbox that holds the node's disk and logs.
         disk: The directory that holds the files that the node has written.
         power_off_times: The `time.monotonic()` of each power loss, which a node cannot log itself.
+        can_reboot: False if a power loss destroys the node's disk.
     """
+
+    can_reboot = True
 
     def __init__(self, name: str, number: int) -> None:
         self.name = name

@@ -1,16 +1,18 @@
-"""A pytest plugin that runs the tests marked `real_cluster` in one sandbox per file.
+"""A pytest plugin that runs the tests marked `real_cluster` in a sandbox.
 
-For each file, the outer pytest starts an inner pytest in a sandbox and relays its test reports.
-The files are isolated, so they can run in parallel with `-n 4 --dist loadfile`. Use the marker
-`real_cluster(outside=True)` for a test that has the same requirements but creates its own
+The outer pytest starts an inner pytest in a sandbox, sends it one test at a time, and relays its
+reports. Each worker of `-n` has its own sandbox, and replaces it after a test has failed. Use the
+marker `real_cluster(outside=True)` for a test that has the same requirements but creates its own
 sandboxes. To enable the plugin, import its hooks in a conftest.py.
 """
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import re
+import socket
 import sys
 import tempfile
 from typing import IO, TYPE_CHECKING, Any
@@ -22,11 +24,10 @@ from tools.lab.cluster import sandbox
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
-    from pathlib import Path
     from subprocess import Popen
 
 MARKER = "real_cluster"
-_REPORT_FD_VARIABLE = "EIP_ARBITER_LAB_REPORTS"
+_SOCKET_VARIABLE = "EIP_ARBITER_LAB_SOCKET"
 _TAIL_CHARACTERS = 4000
 _LOG_LINES = 60
 _REPORT_SECONDS = 60
@@ -38,39 +39,50 @@ def _needs_sandbox(item: pytest.Item) -> bool:
     return marker is not None and not marker.kwargs.get("outside", False)
 
 
+def _is_inner_pytest() -> bool:
+    return sandbox.is_inside() and _SOCKET_VARIABLE in os.environ
+
+
 class _InnerPytest:
-    """The pytest process that runs the tests of one file in a sandbox."""
+    """The pytest process that runs tests in a sandbox, until `close` is called."""
 
-    def __init__(self, session: pytest.Session, file: Path) -> None:
+    def __init__(self, session: pytest.Session) -> None:
         self.config = session.config
-        self.file = file
-        read_end, write_end = os.pipe()
         self._output: IO[bytes] = tempfile.TemporaryFile()  # noqa: SIM115 - read later
-        names = [
-            item.nodeid for item in session.items if item.path == file and _needs_sandbox(item)
-        ]
-        os.environ[_REPORT_FD_VARIABLE] = str(write_end)
+        files = sorted({str(item.path) for item in session.items if _needs_sandbox(item)})
         options = ["-q", "-p", "no:cacheprovider", f"--rootdir={self.config.rootpath}"]
-        self.process: Popen[bytes] = sandbox.start(
-            [sys.executable, "-m", "pytest", *options, *names],
-            output=self._output,
-            pass_fds=(write_end,),
-        )
-        del os.environ[_REPORT_FD_VARIABLE]
-        os.close(write_end)
-        self._reports = os.fdopen(read_end)
-
-    def read_reports(self, item: pytest.Item) -> Iterator[pytest.TestReport]:
-        """Yield the reports of one test as they arrive, ending with the teardown report."""
-        for line in self._reports:
-            report = self.config.hook.pytest_report_from_serializable(
-                config=self.config, data=json.loads(line)
+        self._socket, theirs = socket.socketpair()
+        self._reports = self._socket.makefile()
+        with theirs:
+            os.environ[_SOCKET_VARIABLE] = str(theirs.fileno())
+            self.process: Popen[bytes] = sandbox.start(
+                [sys.executable, "-m", "pytest", *options, *files],
+                output=self._output,
+                pass_fds=(theirs.fileno(),),
             )
-            if not isinstance(report, pytest.TestReport) or report.nodeid != item.nodeid:
-                raise RuntimeError(f"Expected a report for {item.nodeid}, but received {line}")
-            yield report
-            if report.when == "teardown":
-                return
+            del os.environ[_SOCKET_VARIABLE]
+
+    def close(self) -> None:
+        """Destroy the sandbox."""
+        self.process.kill()
+        self.process.wait()
+        for each in (self._reports, self._socket, self._output):
+            each.close()
+
+    def run(self, item: pytest.Item, nextitem: pytest.Item | None) -> Iterator[pytest.TestReport]:
+        """Run one test, and yield its reports as they arrive, ending with the teardown report."""
+        names = [item.nodeid, nextitem.nodeid if nextitem else None]
+        with contextlib.suppress(ConnectionError):  # The sandbox has exited.
+            self._socket.sendall(json.dumps(names).encode() + b"\n")
+            for line in self._reports:
+                report = self.config.hook.pytest_report_from_serializable(
+                    config=self.config, data=json.loads(line)
+                )
+                if not isinstance(report, pytest.TestReport) or report.nodeid != item.nodeid:
+                    raise RuntimeError(f"Expected a report for {item.nodeid}, but received {line}")
+                yield report
+                if report.when == "teardown":
+                    return
         self._output.seek(0)
         text = self._output.read().decode(errors="replace")[-_TAIL_CHARACTERS:]
         yield pytest.TestReport(
@@ -92,14 +104,32 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
     if sandbox.is_inside() or not _needs_sandbox(item) or sandbox.find_missing_requirements():
         return None
     stash = item.config.stash
-    if _INNER not in stash or stash[_INNER].file != item.path:
-        stash[_INNER] = _InnerPytest(item.session, item.path)
+    if _INNER not in stash:
+        stash[_INNER] = _InnerPytest(item.session)
     item.ihook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
-    for report in stash[_INNER].read_reports(item):
+    has_failed = False
+    for report in stash[_INNER].run(item, nextitem):
+        has_failed |= report.failed
         item.ihook.pytest_runtest_logreport(report=report)
+    if has_failed or not nextitem:  # A failure can leave processes or firewall rules behind.
+        stash[_INNER].close()
+        del stash[_INNER]
     item.ihook.pytest_runtest_logfinish(nodeid=item.nodeid, location=item.location)
     # Tear down the fixtures of earlier tests that ran in this process, as the default hook does.
     item.session._setupstate.teardown_exact(nextitem)  # noqa: SLF001
+    return True
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtestloop(session: pytest.Session) -> bool | None:
+    """In the sandbox, run the tests that the outer pytest requests."""
+    if not _is_inner_pytest():
+        return None
+    items = {item.nodeid: item for item in session.items}
+    with open(int(os.environ[_SOCKET_VARIABLE]), closefd=False) as requests:
+        for name, next_name in map(json.loads, requests):
+            item = items[name]
+            item.ihook.pytest_runtest_protocol(item=item, nextitem=items.get(next_name))
     return True
 
 
@@ -123,14 +153,14 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
     """Send a report from the sandbox to the outer pytest, with Pacemaker's logs on a failure."""
-    if not sandbox.is_inside() or _REPORT_FD_VARIABLE not in os.environ:
+    if not _is_inner_pytest():
         return
     if report.failed:
         report.sections += _read_log_tails()
     data: dict[str, Any] | None = _CONFIG[0].hook.pytest_report_to_serializable(
         config=_CONFIG[0], report=report
     )
-    os.write(int(os.environ[_REPORT_FD_VARIABLE]), json.dumps(data).encode() + b"\n")
+    os.write(int(os.environ[_SOCKET_VARIABLE]), json.dumps(data).encode() + b"\n")
 
 
 def _read_log_tails() -> Iterator[tuple[str, str]]:

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import contextlib
-from pathlib import Path
 
 from tools.lab.cluster import network
-from tools.lab.cluster.node import Node
+from tools.lab.cluster.node import BASE_IMAGE, SHARED, Node
 from tools.lab.cluster.processes import get_pid_namespace
 from tools.lab.cluster.protocol import ClusterError
 from tools.lab.systemd_container import SystemdContainer
@@ -18,6 +17,8 @@ class SystemdNode(Node):
     Attributes:
         prepare: A shell script that runs on the disk before systemd starts.
     """
+
+    can_reboot = False
 
     def __init__(self, name: str, number: int) -> None:
         super().__init__(name, number)
@@ -39,7 +40,8 @@ class SystemdNode(Node):
             raise ClusterError(f"{self.name} is already powered on")
         # The container's own network drops all packets, which would make each DNS query time out.
         prepare = f"ip link delete uplink\n{self.prepare}"
-        container = SystemdContainer(self.home / "container", [], prepare, Path("/"))
+        BASE_IMAGE.mkdir(parents=True, exist_ok=True)
+        container = SystemdContainer(self.home / "container", [], prepare, shared=SHARED)
         self._pid = self._cleanup.enter_context(container).find_init_pid()
         self._namespace = get_pid_namespace(self._pid) or ""
         network.connect_node(self.number, self._pid)
