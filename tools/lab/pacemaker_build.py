@@ -49,8 +49,16 @@ for file in $(cd /usr && find share/pacemaker lib/pacemaker lib/ocf/resource.d/p
 do
     [ -e "$build/usr/$file" ] || { mkdir -p "$layer/${file%/*}" && mknod "$layer/$file" c 0 0; }
 done
-mkdir "$layer/bin"
+mkdir "$layer/bin" "$layer/sbin"
 ln -s "$shell" "$layer/bin/sh"
+# Debian's crmsh runs `pacemaker-controld version`, which starts the daemon in newer releases.
+cat > "$layer/sbin/pacemaker-controld" <<'END'
+#!/bin/sh
+[ "$1" = version ] || exec /usr/lib/pacemaker/pacemaker-controld "$@"
+pacemakerd --version | sed -n '1s/Pacemaker/CRM Version:/p'
+END
+chmod 755 "$layer/sbin/pacemaker-controld"
+for folder in /var/lib/pacemaker /var/log/pacemaker; do mount -t tmpfs tmpfs "$folder"; done
 mount -t overlay -o "lowerdir=$layer:$build/usr:/usr" overlay /usr
 pacemakerd --features
 exec "$@"

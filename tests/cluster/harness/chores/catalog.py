@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import random
 import signal
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from math import inf
 
 from tests.cluster.harness.checks import Limits
-from tests.cluster.harness.procedures import allocate_ip, leave, migrate
-from tests.support.real_cluster.change_ip import replace_ip
+from tests.cluster.harness.procedures import allocate_ip, follow_new_ip, leave, migrate
+from tests.support.real_cluster.change_ip import run_replace
 
 # A chore's downtime depends on the machine's load, so only its absence is checked.
 FREE = Limits()
@@ -85,10 +86,10 @@ def move(op):
     forms = [
         "pcs resource ban {top} {active} {role} -> pcs resource clear {top}",
         "crm_resource --move -r {top} --node {standby} {role} -> crm_resource --clear -r {top}",
-        "pcs resource ban eip {active} -> pcs resource clear eip",
     ]
-    if not op.is_database:
+    if not op.is_database:  # These would stop a copy, or would not move the primary.
         forms += [
+            "pcs resource ban eip {active} -> pcs resource clear eip",
             "pcs resource move {top}",
             "crm resource move {top} force -> crm resource clear {top}",
         ]
@@ -156,7 +157,8 @@ def add_or_delete(op):
     kind = op.pick("media", "helper", "delete") if len(added) < 2 else "delete"
     if kind == "delete" and added:
         name = op.pick(*added)
-        op.run(op.pick(f"pcs resource delete {name}", f"crm --force configure delete {name}"))
+        # Without --force, pcs can wait forever for a resource that the deleted one blocks.
+        op.run(op.pick("pcs resource delete --force ", "crm --force configure delete ") + name)
         return RESTART
     is_after = kind == "media" and not op.is_overlay
     name = f"{'media' if is_after else 'helper'}{op.number}x{len(added)}"
@@ -254,7 +256,11 @@ def set_up_again(op):
 @chore(applies=lambda variant: not variant.has_overlay_ip)
 def replace_elastic_ip(op):
     if op.cluster.has_arbiter:
-        op.do(replace_ip, op.cluster, allocate_ip(op.cluster))
+        new = allocate_ip(op.cluster)
+        with ThreadPoolExecutor(1) as workstation:
+            command = workstation.submit(op.do, run_replace, op.cluster, new)
+            follow_new_ip(op.cluster, new)
+            command.result()
     return RESTART
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import time
 from math import inf
+from subprocess import TimeoutExpired
 
 from tests.cluster.harness import IP_RESOURCE
 from tests.cluster.harness.checks import Limits, Measurements, Violation, find_limit_violations
@@ -27,7 +28,7 @@ def do_chore(cluster, word):
     lost_writes, outages = _count_lost_writes(cluster), _read_outages(cluster)
     try:
         limits = CHORES[name](op)
-    except (AssertionError, ClusterError) as error:
+    except (AssertionError, ClusterError, TimeoutExpired) as error:
         op.violations.append(Violation("command", str(error)))
         limits = _ANY_COST
         _undo_unfinished_chore(op)
@@ -92,11 +93,12 @@ def _read_outages(cluster):
 
 
 def _check_nodes(op):
-    """Check the IP that each added server has read at its start, and look for leftovers."""
+    """Check the IP that each added server has read at its start, failed actions and leftovers."""
     cluster, shell = op.cluster, op.cluster.machines.shell
     advertised = shell(cluster.world.holder(), "cat /run/media*.advertised 2>/dev/null || true")
     if wrong := set(advertised.split()) - {cluster.client.network.address}:
         op.violations.append(Violation("advertised", f"A server has started with {wrong}"))
+        cluster.run("crm_resource --restart --resource eip")  # Let the next chore start afresh.
     if failed := cluster.pacemaker.list_failed_actions():
         op.violations.append(Violation("failed_action", str(failed)))
         cluster.run("crm_resource --cleanup")

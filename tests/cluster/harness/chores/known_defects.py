@@ -27,8 +27,14 @@ KNOWN_DEFECTS = {
     "order-added-later": ChoreDefect(
         "A resource that is ordered after the IP only after setup starts without the IP",
         ("advertised",),
-        "",
+        r"started with \{'(192\.0\.2\.\d+|none)'",
         "unordered-defaults add_or_delete:0 move:0",
+    ),
+    "replace-without-restart": ChoreDefect(
+        "With a database, `join --replace` succeeds although a server keeps the old Elastic IP",
+        ("advertised",),
+        r"run_replace",
+        "redis add_or_delete:0 set_up_again:0 replace_elastic_ip:0",
     ),
     "rule-stays": ChoreDefect(
         "The firewall rule of a stopped Dummy stays after Pacemaker has stopped",
