@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 import json
 import os
+import re
 import secrets
 import shlex
 import subprocess
@@ -77,7 +78,7 @@ def run_command(command: str) -> list[str]:
             return []
         last_failed = Path(cache, "v/cache/lastfailed")
         tests = json.loads(last_failed.read_text()) if last_failed.exists() else {}
-    without_paths = command.partition(" tests/")[0]
+    without_paths = re.sub(r" --shard \S+", "", command.partition(" tests/")[0])
     return [command, *(f"  {without_paths} {shlex.quote(test)}" for test in tests)]
 
 

@@ -13,7 +13,13 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [tests, cluster, distros, sim, generated, faults, hostile] # The parts of tools/soak.py
+        # The parts of tools/soak.py. tools/README.md has the duration of each.
+        part: [tests, upstream, distros, sim, generated, faults, chores, hostile]
+        shard: [1/1]
+        include:
+          - {part: cluster, shard: 1/3}
+          - {part: cluster, shard: 2/3}
+          - {part: cluster, shard: 3/3}
     runs-on: ubuntu-24.04
     container:
       image: debian:12
@@ -36,13 +42,13 @@ jobs:
           micromamba-version: 2.9.0-0
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - run: .ci/run make soak ONLY=${{ matrix.part }} MINUTES=60
+      - run: .ci/run make soak ONLY=${{ matrix.part }} MINUTES=60 ARGS="--shard ${{ matrix.shard }}"
         # GitHub cancels a job after 6 hours. This limit leaves time to upload the logs.
         timeout-minutes: 340
       - name: Upload the logs of the failed scenarios
         if: failure()
         uses: actions/upload-artifact@v7
         with:
-          name: cluster-logs-${{ matrix.part }}
+          name: cluster-logs-${{ matrix.part }}-${{ strategy.job-index }}
           path: build/cluster-logs
           if-no-files-found: ignore

@@ -8,14 +8,16 @@ agent, which shows whether a violation is the product's fault. Progress goes to 
 from __future__ import annotations
 
 import os
+import re
 import time
+from collections import defaultdict
 from math import inf
 
 import pytest
 
 from tests.cluster.harness import LOG_FOLDER
-from tests.cluster.harness.checks import Limits
-from tests.cluster.harness.chores.catalog import draw_chores, migrate_cluster
+from tests.cluster.harness.checks import Limits, Violation
+from tests.cluster.harness.chores.catalog import CHORES, draw_chores, migrate_cluster
 from tests.cluster.harness.chores.invariants import do_chore
 from tests.cluster.harness.chores.known_defects import KNOWN_DEFECTS, find_known_defect
 from tests.cluster.harness.scenario import Case, KnownDefect, build_marks
@@ -24,8 +26,8 @@ from tests.support.real_cluster.order import MEDIA_SERVER
 
 SEED = int(os.environ.get("CHORES_SEED", "1"))
 COUNT = int(os.environ.get("CHORES_COUNT", "5"))
-REPLAY = os.environ.get("CHORES", "")
-KEEPS_STOCK_AGENT = bool(os.environ.get("CHORES_STOCK"))
+REPLAY = os.environ.get("CHORES", "").strip()
+KEEPS_STOCK_AGENT = os.environ.get("CHORES_STOCK") == "1"
 RANDOM_VARIANTS = "unordered-defaults", "hardened-overlay", "redis"
 SPEEDUPS = {
     "app": "crm_resource -r app -p delay -v 1; crm_resource --wait",
@@ -36,6 +38,10 @@ SPEEDUPS = {
 
 def build_parameter(name, script, known_defect=None):
     variant, *words = script.split()
+    assert variant in VARIANTS, f"CHORES must begin with a variant, such as redis: {variant}"
+    invalid = [word for word in words if not re.fullmatch(rf"({'|'.join(CHORES)}):\d+", word)]
+    assert words, "There are no chores to do"
+    assert not invalid, f"These are not NAME:NUMBER: {invalid}. The names are: {', '.join(CHORES)}"
     agent = "aws-vpc-move-ip" if VARIANTS[variant].has_overlay_ip else "default-awseip"
     limits = Limits(inf, inf, inf, inf, inf)  # Each chore has its own.
     case = Case(variant, limits, migrates_from=agent, known_defect=known_defect)
@@ -76,17 +82,21 @@ def prepare(cluster):
 
 
 def do_chores(cluster, case, words, report):
-    """Yield each violation with the name of its known defect, and how to replay it."""
+    """Return the violations by the name of their known defect, which is None for a new fault."""
+    cluster.log(f'To replay all chores: CHORES="{case.variant} {" ".join(words)}"')
     prepare(cluster)
+    found = defaultdict(list)
     for count, word in enumerate(words, 1):
         op, cost = do_chore(cluster, word)
         report(f"{word}: {'; '.join(op.steps)}\n    {cost}")
-        replay = f'Replay: CHORES="{case.variant} {" ".join(words[:count])}"'
-        for violation in op.violations:
-            defect = find_known_defect(op.steps, violation)
-            report(f"    {defect or 'VIOLATION'}: {violation.check}: {violation.text}")
-            yield violation, defect, replay
-        assert cost, f"No client is served. {replay}"
+        replay = f'\n    Replay: CHORES="{case.variant} {" ".join(words[:count])}"'
+        for each in op.violations:
+            defect = find_known_defect(op.steps, each)
+            report(f"    {defect or 'VIOLATION'}: {each.check}: {each.text}")
+            found[defect].append(Violation(each.check, each.text + replay))
+        if not cost:  # No client is served.
+            break
+    return found
 
 
 @pytest.fixture
@@ -100,14 +110,11 @@ def report(request):
 
 @pytest.mark.parametrize(("case", "words"), list_runs())
 def test_chores_cost_no_more_than_with_the_stock_agent(cluster, case, words, report):
-    failures = [
-        f"{violation.check}: {violation.text}\n    {replay}"
-        for violation, defect, replay in do_chores(cluster, case, words, report)
-        if not defect
-    ]
-    assert not failures, "\n".join(failures)
+    case.raise_for(do_chores(cluster, case, words, report)[None])
 
 
 @pytest.mark.parametrize(("case", "words"), list_known_defects())
-def test_known_defect_is_found(cluster, case, words, report):
-    case.raise_for([violation for violation, _, _ in do_chores(cluster, case, words, report)])
+def test_known_defect_is_found(cluster, case, words, report, request):
+    found = do_chores(cluster, case, words, report)
+    assert found[None] == []
+    case.raise_for(found[request.node.callspec.id])

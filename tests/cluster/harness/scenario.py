@@ -124,7 +124,7 @@ def list_parameters(test: pytest.Item) -> Iterator[Any]:
         for case in marker.args[0]:
             name = "-from-".join(filter(None, (case.variant, case.migrates_from)))
             yield pytest.param(case, id=name, marks=build_marks(case))
-            if not os.environ.get(CONTROLS_VARIABLE):
+            if os.environ.get(CONTROLS_VARIABLE) != "1":
                 continue
             control = replace(case, is_control=True, in_ci=False, known_defect=None)
             if case.has_control:

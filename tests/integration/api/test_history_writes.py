@@ -38,6 +38,8 @@ def raise_alert(local: LocalArbiter, cluster: Cluster) -> LocalReconciler:
     pytest.fail("no alert was sent")
 
 
+# Each store has its own code for this case, so DynamoDB must not wait for the nightly tests.
+@pytest.mark.parametrize("each_store", ["memory", "dynamodb"], indirect=True)
 @pytest.mark.usefixtures("each_store")
 class TestSameMillisecond:
     def test_alert_and_its_silence_are_both_kept(

@@ -19,7 +19,11 @@ def test_seed_repeats_its_chores_and_covers_all_that_apply():
 
 @pytest.mark.parametrize(
     ("node", "check", "defect"),
-    [("n2", "restarts", "start-by-hand"), ("n1", "restarts", None), ("n2", "lost_writes", None)],
+    [
+        ("n2", "restarts", "start-on-standby-node"),
+        ("n1", "restarts", None),
+        ("n2", "lost_writes", None),
+    ],
 )
 def test_known_defect_needs_its_command_and_its_check(node, check, defect):
     steps = ["n2 is the standby node", f"{node}# pcs resource debug-start eip"]

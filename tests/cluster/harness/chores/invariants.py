@@ -97,7 +97,9 @@ def _check_nodes(op):
     cluster, shell = op.cluster, op.cluster.machines.shell
     advertised = shell(cluster.world.holder(), "cat /run/media*.advertised 2>/dev/null || true")
     if wrong := set(advertised.split()) - {cluster.client.network.address}:
-        op.violations.append(Violation("advertised", f"A server has started with {wrong}"))
+        wait_file = cluster.run("crm_resource -r eip -g wait_file 2>/dev/null || true")
+        text = f"A server has started with {wrong}, and eip has {wait_file or 'no wait_file'}"
+        op.violations.append(Violation("advertised", text))
         cluster.run("crm_resource --restart --resource eip")  # Let the next chore start afresh.
     if failed := cluster.pacemaker.list_failed_actions():
         op.violations.append(Violation("failed_action", str(failed)))

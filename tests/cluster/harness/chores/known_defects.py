@@ -27,31 +27,37 @@ KNOWN_DEFECTS = {
     "order-added-later": ChoreDefect(
         "A resource that is ordered after the IP only after setup starts without the IP",
         ("advertised",),
-        r"started with \{'(192\.0\.2\.\d+|none)'",
+        r"has no wait_file",
         "unordered-defaults add_or_delete:0 move:0",
     ),
     "replace-without-restart": ChoreDefect(
         "With a database, `join --replace` succeeds although a server keeps the old Elastic IP",
         ("advertised",),
-        r"run_replace",
+        r"redis is the service.*run_replace",
         "redis add_or_delete:0 set_up_again:0 replace_elastic_ip:0",
     ),
     "rule-stays": ChoreDefect(
         "The firewall rule of a stopped Dummy stays after Pacemaker has stopped",
         ("served",),
-        r"kill\(pacemakerd\).*redis-server",
+        r"kill\(pacemakerd\).*redis-server.*not true that n\d serves$",
         "redis restart_cluster:0",
     ),
-    "start-by-hand": ChoreDefect(
-        "A start of the IP's resource by hand succeeds on a node without the IP",
-        ("served", "downtime_seconds", "restarts", "moves"),
-        r"force-start -r eip -T 120 \|\||(n\d) is the standby node.*\1# pcs resource debug-start",
+    "move-by-hand": ChoreDefect(
+        "A start of the IP's resource by hand succeeds, but the IP does not follow",
+        ("served",),
+        r"(n\d)# crm_resource --force-start -r eip -T 120 \|\|.*not true that \1 serves$",
         "unordered-defaults maintain:12",
+    ),
+    "start-on-standby-node": ChoreDefect(
+        "A start of the IP's resource by hand on the standby node makes a refresh restart it",
+        ("restarts", "downtime_seconds", "moves"),
+        r"(n\d) is the standby node.*\1# pcs resource debug-start",
+        "overlay debug:3",
     ),
     "defaults-with-score": ChoreDefect(
         "crmsh cannot parse the set of defaults that setup adds",
         ("command",),
-        r"crm .*configure|pcs resource defaults update",
+        r"syntax in xml: .*eip-agent-rsc_defaults|Several options sets exist",
         "unordered-defaults back_up_and_restore:0",
     ),
     "outage-record": ChoreDefect(

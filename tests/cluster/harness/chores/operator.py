@@ -33,7 +33,8 @@ class Operator:
         self.is_database = cluster.service.is_promotable
         self.is_overlay = bool(cluster.world.overlays)
         self.role = "--promoted" if self.is_database else ""
-        self.steps, self.violations = [f"{self.standby} is the standby node"], []
+        self.steps = [f"{self.app} is the service, and {self.standby} is the standby node"]
+        self.violations = []
 
     def pick(self, *choices):
         """Return one choice. The numbers 0, 1, 2 and so on select a chore's first choices."""
