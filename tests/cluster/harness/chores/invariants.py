@@ -38,7 +38,7 @@ def do_chore(cluster, word):
         return op, None
     _check_nodes(op)
     # An agent repeats its prediction at the latest 60 s after a change.
-    if not op.expect("status", "the cluster is ready", cluster.is_ready, 90):
+    if not (is_ready := op.expect("status", "the cluster is ready", cluster.is_ready, 90)):
         op.steps.append(f"the status is: {cluster.read_status().get('message')}")
     cluster.active = cluster.world.holder()
     (cluster.standby,) = set(cluster.nodes) - {cluster.active}
@@ -54,6 +54,8 @@ def do_chore(cluster, word):
     new = [entry for key, entry in _read_outages(cluster).items() if key not in outages]
     if cluster.has_arbiter and name not in ("leave_and_return", "replace_elastic_ip"):
         op.violations += find_history_violations(cost.downtime_seconds, new)
+    if not is_ready:
+        _restart_ip_resource(op)
     return op, cost
 
 
@@ -72,6 +74,12 @@ def _undo_unfinished_chore(op):
     with contextlib.suppress(ClusterError):  # The checks report a cluster that stays broken.
         op.start_cluster()
         op.cluster.run(_UNDO.format(op.top))
+
+
+def _restart_ip_resource(op):
+    """Keep a start without the right IP from failing the checks of the later chores too."""
+    op.cluster.run("crm_resource --restart --resource eip")
+    op.wait_for_pacemaker()
 
 
 def _is_served(cluster):
@@ -100,7 +108,7 @@ def _check_nodes(op):
         wait_file = cluster.run("crm_resource -r eip -g wait_file 2>/dev/null || true")
         text = f"A server has started with {wrong}, and eip has {wait_file or 'no wait_file'}"
         op.violations.append(Violation("advertised", text))
-        cluster.run("crm_resource --restart --resource eip")  # Let the next chore start afresh.
+        _restart_ip_resource(op)
     if failed := cluster.pacemaker.list_failed_actions():
         op.violations.append(Violation("failed_action", str(failed)))
         cluster.run("crm_resource --cleanup")

@@ -36,6 +36,12 @@ KNOWN_DEFECTS = {
         r"redis is the service.*run_replace",
         "redis add_or_delete:0 set_up_again:0 replace_elastic_ip:0",
     ),
+    "added-after-replace": ChoreDefect(
+        "A server that is added after `join --replace` is reported to have started without the IP",
+        ("status",),
+        r"ocf:lab:media.*has started without its current IP",
+        "redis replace_elastic_ip:0 add_or_delete:0",
+    ),
     "rule-stays": ChoreDefect(
         "The firewall rule of a stopped Dummy stays after Pacemaker has stopped",
         ("served",),
