@@ -75,7 +75,7 @@ class AlertRecord:
             to fail, or a start or a promotion failed.
         deliberate_stops: When an operator had disabled the service, or the cluster did not use the
             arbiter. No status and no alert is expected then.
-        unreachable: When an injected fault made the arbiter unreachable.
+        unreachable: When an injected fault made the arbiter unreachable, or a DOWN was optional.
         unmonitored: When no node had Pacemaker, an agent and access to AWS.
         stalls: When the lab's own process was stalled.
     """

@@ -131,7 +131,7 @@ class AlertRecorder:
                 *failed_starts,
             ),
             deliberate_stops=(*cluster.disabled_periods, *_find_intervals(self._without_arbiter)),
-            unreachable=tuple(_find_intervals(self._unreachable)),
+            unreachable=(*cluster.excused_periods, *_find_intervals(self._unreachable)),
             unmonitored=tuple(_find_intervals(self._unmonitored)),
             stalls=self._stalls.list_stalls(since),
         )

@@ -79,12 +79,12 @@ class Operator:
 
     @contextlib.contextmanager
     def stop_on_purpose(self):
-        """Excuse the status and the alerts from reporting an outage during a block."""
+        """Accept both a DOWN and its absence for the gaps of a block."""
         since = time.monotonic()
         try:
             yield
         finally:
-            self.cluster.disabled_periods.append((since, time.monotonic()))
+            self.cluster.excused_periods.append((since, time.monotonic()))
 
     def reboot(self, node):
         """Reboot a node whose cluster software has stopped, unless it could not boot again."""
