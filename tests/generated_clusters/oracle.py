@@ -21,6 +21,7 @@ TOOLS = ("cibadmin", "crm_attribute", "crm_mon", "crm_resource", "crm_simulate")
 PROMOTED_SCORE, UNPROMOTED_SCORE = "10", "5"
 """The promotion scores that `ocf:pacemaker:Stateful` sets."""
 
+_ACTIVE_ROLES = ("Started", "Promoted", "Master")  # Some builds have the old role names.
 _FILE = "cib.xml"
 _SIMULATE = (
     "crm_simulate",
@@ -108,7 +109,7 @@ def settle(cib: str, *events: str) -> State:
         places = frozenset(
             (resource.attrib["id"], node.attrib["name"])
             for resource in result.iterfind("revised_cluster_status/resources//resource")
-            if resource.get("role") in ("Started", "Promoted") and resource.get("id") != "fence"
+            if resource.get("role") in _ACTIVE_ROLES and resource.get("id") != "fence"
             if resource.get("failed") != "true"
             for node in resource.iterfind("node")
         )
