@@ -47,6 +47,8 @@ FIXED_PARTS = {
     "upstream": [
         (
             f"{ON_OTHER_BUILD} {PYTEST} {PARALLEL} -m 'not nightly'"
+            # That test needs a loop of the scheduler, which this release does not have.
+            " -k 'not if_no_ban_comes_to_rest'"
             " tests/cluster tests/pacemaker tests/generated_clusters"
         ),
         f"{ON_OTHER_BUILD} {PYTEST} {PARALLEL} {RANDOM_CHORES}",
