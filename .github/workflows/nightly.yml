@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # The parts of tools/soak.py. tools/README.md has the duration of each.
+        # The parts of tools/soak.py
         part: [tests, upstream, distros, sim, generated, faults, chores, hostile]
         shard: [1/1]
         include:

@@ -49,6 +49,16 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
         metafunc.parametrize("case", parameters)
 
 
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Start with the cases that migrate. They take longest, so workers would idle at the end."""
+
+    def has_migration(item: pytest.Item) -> bool:
+        case = item.callspec.params.get("case") if hasattr(item, "callspec") else None
+        return isinstance(case, Case) and bool(case.migrates_from)
+
+    items.sort(key=has_migration, reverse=True)
+
+
 @pytest.fixture(scope="module")
 def outcomes() -> list[Outcome]:
     """Return the outcomes of the cases that have run in this file."""
